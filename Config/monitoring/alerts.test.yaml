@@ -494,3 +494,137 @@ tests:
       - {series: 'latchd_unnamed_job_violations{job="latchd", cluster="x", instance="a", kind="late"}', values: '0 0 stale'}
     alert_rule_test:
       - {eval_time: 30s, alertname: LatchdJobViolated}
+
+  - name: failures that are too short for the other alerts repeat, beside one restart and a foreign crash loop
+    interval: 5s
+    input_series:
+      - {series: 'latchd_check_passing{instance="a", check="quorum"}', values: '1 0 1 0 1 0 1 0 1'}
+      - {series: 'latchd_peer_connected{instance="a", peer="2"}', values: '1 0 1 0 1 0 1 0 1'}
+      - {series: 'process_start_time_seconds{instance="b"}', values: '1 stale 2 stale 3 stale 4 stale 5 stale'}
+      - {series: 'latchd_build_info{instance="b"}', values: '1 stale'}
+      - {series: 'process_start_time_seconds{instance="c"}', values: '1 2x8'}
+      - {series: 'latchd_build_info{instance="c"}', values: '1x9'}
+      - {series: 'process_start_time_seconds{instance="web"}', values: '1+1x9'}
+    alert_rule_test:
+      - {eval_time: 35s, alertname: LatchdNoQuorum}
+      - {eval_time: 35s, alertname: LatchdNodeDown}
+      - {eval_time: 35s, alertname: LatchdNodeNotReady}
+      - eval_time: 45s
+        alertname: LatchdFlappingNode
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: a restarted or failed a check more than three times in ten minutes.
+              runbook: Runbooks.md#one-node-is-down
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations:
+              summary: b restarted or failed a check more than three times in ten minutes.
+              runbook: Runbooks.md#one-node-is-down
+
+  - name: a living node is not scraped, and a dead one of another cluster is not either
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="x", instance="a"}', values: '1x7'}
+      - {series: 'latchd_build_info{cluster="x", instance="a"}', values: '1x7'}
+      - {series: 'latchd_peer_connected{cluster="x", instance="a", peer="2"}', values: '1x7'}
+      - {series: 'up{cluster="y", instance="b"}', values: '1x7'}
+      - {series: 'latchd_build_info{cluster="y", instance="b"}', values: '1x7'}
+      - {series: 'latchd_peer_connected{cluster="y", instance="b", peer="2"}', values: '0x7'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: LatchdTargetsWrong}
+      - eval_time: 6m
+        alertname: LatchdTargetsWrong
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: x}
+            exp_annotations:
+              summary: Prometheus does not read exactly the nodes of this cluster, so other alerts may be missing.
+              runbook: Runbooks.md#alerts
+
+  - name: two clusters have the same labels, one has lost its targets, and one has those of another program
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="x", instance="a"}', values: '1x7'}
+      - {series: 'latchd_build_info{cluster="x", instance="a"}', values: '1x7'}
+      - {series: 'up{cluster="x", instance="b"}', values: '1x7'}
+      - {series: 'latchd_build_info{cluster="x", instance="b"}', values: '1x7'}
+      - {series: 'latchd_members{cluster="x", instance="a", standing="voter"}', values: '1x7'}
+      - {series: 'latchd_raft_leader_known{cluster="x", instance="a"}', values: '1x7'}
+      - {series: 'latchd_raft_leader_known{cluster="x", instance="b"}', values: '0x7'}
+      - {series: 'up{cluster="y", instance="c"}', values: '1 stale'}
+      - {series: 'latchd_build_info{cluster="y", instance="c"}', values: '1 stale'}
+      - {series: 'up{job="latchd", cluster="z", instance="d"}', values: '1x7'}
+    alert_rule_test:
+      - {eval_time: 7m, alertname: LatchdNoLeader}
+      - eval_time: 7m
+        alertname: LatchdTargetsWrong
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: x}
+            exp_annotations:
+              summary: Prometheus does not read exactly the nodes of this cluster, so other alerts may be missing.
+              runbook: Runbooks.md#alerts
+          - exp_labels: {severity: warning, cluster: y}
+            exp_annotations:
+              summary: Prometheus does not read exactly the nodes of this cluster, so other alerts may be missing.
+              runbook: Runbooks.md#alerts
+          - exp_labels: {severity: warning, job: latchd, cluster: z}
+            exp_annotations:
+              summary: Prometheus does not read exactly the nodes of this cluster, so other alerts may be missing.
+              runbook: Runbooks.md#alerts
+
+  - name: one node misses a rotation, and in another cluster it is only late
+    interval: 1m
+    input_series:
+      - {series: 'latchd_trusted_cas_digest{cluster="x", instance="a"}', values: '7x16'}
+      - {series: 'latchd_trusted_cas_digest{cluster="x", instance="b"}', values: '8x16'}
+      - {series: 'latchd_trusted_cas_digest{cluster="y", instance="c"}', values: '3x16'}
+      - {series: 'latchd_trusted_cas_digest{cluster="y", instance="d"}', values: '4x5 3x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: LatchdTrustDiffers}
+      - eval_time: 16m
+        alertname: LatchdTrustDiffers
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: x}
+            exp_annotations:
+              summary: The nodes trust different CAs, so a retired key may still work; latchctl status says more.
+              runbook: Runbooks.md#rotate-certificates
+
+  - name: all nodes miss a rotation
+    interval: 1m
+    input_series:
+      - {series: 'latchd_trusts_old_ca{cluster="x",instance="a"}', values: 1x61}
+      - {series: 'latchd_trusts_old_ca{cluster="y",instance="b"}', values: 1x30 0x30}
+    alert_rule_test:
+      - eval_time: 61m
+        alertname: LatchdRotationOpen
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: x}
+            exp_annotations:
+              summary: The old keys of a rotation still work; latchctl status names the nodes that take them.
+              runbook: Runbooks.md#rotate-certificates
+
+  - name: the keys of etcd's API are near their limit
+    interval: 1m
+    input_series:
+      - {series: 'latchd_etcd_keys{instance="a"}', values: '81x2'}
+      - {series: 'latchd_etcd_keys_limit{instance="a"}', values: '100x2'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: LatchdNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: a is near one of its limits.
+              runbook: Runbooks.md#calls-fail-or-are-slow
+
+  - name: a job has failed
+    interval: 5s
+    input_series:
+      - {series: 'latchd_job_violated{latch_namespace="app", latch="report", kind="failed"}', values: '1x3'}
+    alert_rule_test:
+      - eval_time: 15s
+        alertname: LatchdJobViolated
+        exp_alerts:
+          - exp_labels: {severity: warning, latch_namespace: app, latch: report, kind: failed}
+            exp_annotations:
+              summary: The latch "app/report" has failed; latchctl check says more.
+              runbook: Runbooks.md#a-job-is-violated

@@ -63,6 +63,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is up and does not serve; its /readyz?verbose says why."
           runbook: Runbooks.md#alerts
+      - alert: LatchdFlappingNode
+        # Each good moment restarts the `for` of the other alerts.
+        expr: >-
+          max by (job, cluster, instance) (changes(latchd_check_passing[10m])) > 6
+          or max by (job, cluster, instance) (changes(process_start_time_seconds[10m])
+          and on (job, cluster, instance) max_over_time(latchd_build_info[10m])) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} restarted or failed a check more than three times in ten minutes."
+          runbook: Runbooks.md#one-node-is-down
+      - alert: LatchdTargetsWrong
+        # The four cases: a living node is not scraped, two clusters have the same labels, all targets of a cluster
+        # have vanished, and the targets are no nodes.
+        expr: >-
+          max by (job, cluster) (sum without (peer) (latchd_peer_connected)) + 1
+          - count by (job, cluster) (latchd_build_info) > 0
+          or count by (job, cluster) (latchd_build_info) - max by (job, cluster) (sum without (standing) (latchd_members)) > 0
+          or (max by (job, cluster) (max_over_time(latchd_build_info[1d])) unless on (job, cluster) up)
+          or (max by (job, cluster) (up{job="latchd"}) == 1 unless on (job, cluster) latchd_build_info)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus does not read exactly the nodes of this cluster, so other alerts may be missing.
+          runbook: Runbooks.md#alerts
       - alert: LatchdFlappingLeader
         # Uses the median node: a node that restarts often counts its first leader each time.
         expr: >-
@@ -108,6 +132,7 @@ groups:
           latchd_sessions / latchd_sessions_limit > 0.8
           or latchd_acquisitions / latchd_acquisitions_limit > 0.8
           or latchd_renewal_demand / latchd_renewal_demand_limit > 0.8
+          or latchd_etcd_keys / latchd_etcd_keys_limit > 0.8
           or latchd_pending_calls / latchd_pending_calls_limit > 0.8
           or latchd_event_streams / latchd_event_streams_limit > 0.8
           or latchd_client_connections / latchd_client_connections_limit > 0.8
@@ -161,6 +186,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its new certificate files, and would not start with them."
           runbook: Runbooks.md#rotate-certificates
+      - alert: LatchdTrustDiffers
+        # They differ for a while in each step of a rotation.
+        expr: max by (job, cluster) (latchd_trusted_cas_digest) - min by (job, cluster) (latchd_trusted_cas_digest) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The nodes trust different CAs, so a retired key may still work; latchctl status says more.
+          runbook: Runbooks.md#rotate-certificates
+      - alert: LatchdRotationOpen
+        expr: max by (job, cluster) (latchd_trusts_old_ca) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The old keys of a rotation still work; latchctl status names the nodes that take them.
+          runbook: Runbooks.md#rotate-certificates
       - alert: LatchdBackupOld
         # A node forgets its last backup when it starts, but Prometheus remembers it.
         expr: time() - max by (job, cluster) (max_over_time(latchd_backup_timestamp_seconds[2d])) > 172800
@@ -181,5 +221,6 @@ groups:
         annotations:
           summary: >-
             {{ if $labels.latch }}The latch {{ printf "%s/%s" $labels.latch_namespace $labels.latch | printf "%q" }}
-            {{- else }}A latch that Prometheus may not observe{{ end }} is {{ $labels.kind }}; latchctl check says more.
+            {{- else }}A latch that Prometheus may not observe{{ end }}
+            {{ if eq $labels.kind "failed" }}has{{ else }}is{{ end }} {{ $labels.kind }}; latchctl check says more.
           runbook: Runbooks.md#a-job-is-violated
