@@ -147,6 +147,8 @@ site: release ## The page in a browser and the alerts in Prometheus, while nodes
 	@.ci/setup site
 	Tests/Tools/StatusSite/page.py --bin .build/release
 	Tests/Tools/StatusSite/alerts.py --bin .build/release
+	Tests/Tools/Lan/notifications.py .build/release
+	Tests/Tools/Greens/greens.py .build/release --site
 
 proto: setup ## Generate the code of the .proto files
 	Clients/python/generate

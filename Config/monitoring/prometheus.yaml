@@ -6,6 +6,12 @@ global:
 
 rule_files: [alerts.yaml]
 
+alerting:
+  alertmanagers:
+    - static_configs:
+        - targets:
+            - 127.0.0.1:9093
+
 scrape_configs:
   - job_name: latchd
     # Remove `scheme` and `tls_config` for nodes on loopback, or without certificates.

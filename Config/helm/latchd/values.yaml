@@ -60,7 +60,7 @@ config:
 # For the Prometheus Operator.
 monitoring:
   # With certificates it needs the Secret RELEASE-client-prometheus.
-  # The alert for jobs names their latches if `rules` has "prometheus observe * *".
+  # Add "prometheus observe * *" to `rules`, or all late jobs share one alert.
   podMonitor: false
   # The alerts cover all clusters of one Prometheus, so one release is enough.
   alerts: false

@@ -159,6 +159,7 @@ class Runbooks(Reader):
         self.token = 0
         self.follow("Upgrade", 0)
         self.obey("desk", "latchctl cert client")
+        self.take(next(step for step in self.steps("Monitor with Prometheus") if "access allow" in step.command))
         self.run_job()
         until("three nodes of 0.4", PATIENCE, lambda: len(self.query('latchd_build_info{version="0.4.0"}')) == 3)
         with self.holder():

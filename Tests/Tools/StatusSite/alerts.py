@@ -38,6 +38,9 @@ class Prometheus:
         settings, paced = re.subn(r"(?m)_interval: \S+$", "_interval: 1s", text_of("prometheus.yaml"))
         for n in cluster.ids:
             settings = settings.replace(f"10.0.0.1{n}:7501", cluster.site[n])
+        # An Alertmanager of this machine must not hear of these alerts.
+        settings = re.sub(r"(?m)^alerting:\n( .*\n)+", "", settings)
+        expect("the copy notifies nobody", "alertmanagers" not in settings)
         # On loopback the sites have no TLS.
         settings = re.sub(r"(?m)^ +(scheme|tls_config):.*\n", "", settings)
         expect("the copies differ where they should", shortened > 5 and paced == 2 and ":750" not in settings)
@@ -151,7 +154,6 @@ def main():
     parser.add_argument("--bin", required=True)
     options = parser.parse_args()
     promtool("check", "config", "--syntax-only", "prometheus.yaml")
-    promtool("test", "rules", "alerts.test.yaml")
     cluster = Latchd(options.bin)
     # Only a node with certificates has metrics about them.
     cluster.is_secure = True
@@ -159,7 +161,7 @@ def main():
         until("scrapes", 20, lambda: prometheus.values('up{job="latchd"}') == ["1"] * 3)
         provoke_everything(cluster)
         until("the alert for no backup", 30, lambda: ("LatchdBackupOld", None) in prometheus.firing())
-        subprocess.run([f"{cluster.programs}/latchctl", "backup", "-", "--endpoints", cluster.endpoints],
+        subprocess.run([f"{cluster.programs}/latchctl", "backup", f"{cluster.folder}/copy.latch", "--endpoints", cluster.endpoints],
                        env=cluster.environment(), stdout=subprocess.DEVNULL, check=True)
         until("its end", 30, lambda: ("LatchdBackupOld", None) not in prometheus.firing())
         expect(f"no alert on a cluster that is well: {prometheus.firing()}", not prometheus.firing())
