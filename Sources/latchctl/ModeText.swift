@@ -50,7 +50,7 @@ extension LatchInfo {
         }
         guard priorityPause > .zero else { return asked }
         return asked + [
-            "preemption is paused for \(readable(priorityPause)), because preemptors failed again and again"
+            "preemption backs off for \(readable(priorityPause)), because preemptors failed again and again"
         ]
     }
 
