@@ -100,7 +100,7 @@ struct LatchctlJobTests {
             let tool = Tool(cluster)
             try await tool.expect("pause p --reason old", says: "no such latch exists yet")
             try await tool.expect("why p", says: "Nobody holds p", "@", "\"old\"")
-            try await tool.expect("pause p --reason new", says: "replaces", "\"old\"")
+            try await tool.expect("pause p --reason new", says: "Before, it was", "\"old\"")
             try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
                 let atomix = LatchCaller(connection, name: "p", namespace: "default")
                 try await atomix.create()
