@@ -381,9 +381,9 @@ struct ReleasedDataTests {
             try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
                 let lease = try await LeaseCaller(connection, "new")
                 let extra = await #expect(throws: RPCError.self) {
-                    var request = lease.request(1, "a")
-                    request.extra = true
-                    _ = try await lease.first(request)
+                    try await lease.stub.acquireExtra(lease.request(1, "a")) { response in
+                        for try await _ in response.messages {}
+                    }
                 }
                 let request = Latchd_V1_ExpectRequest.with {
                     $0.latch = lease.latch

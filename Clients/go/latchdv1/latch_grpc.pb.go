@@ -30,6 +30,9 @@ type LatchServiceClient interface {
 	// Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
 	// fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
 	AcquireInMode(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (LatchService_AcquireInModeClient, error)
+	// AcquireInMode for an extra run, from which no minimum interval counts. Not with `min_interval_ms`. It needs cluster
+	// version 5.
+	AcquireExtra(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (LatchService_AcquireExtraClient, error)
 	// Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
 	// has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
@@ -208,6 +211,38 @@ func (x *latchServiceAcquireInModeClient) Recv() (*AcquireResponse, error) {
 	return m, nil
 }
 
+func (c *latchServiceClient) AcquireExtra(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (LatchService_AcquireExtraClient, error) {
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[3], "/latchd.v1.LatchService/AcquireExtra", opts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &latchServiceAcquireExtraClient{stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+type LatchService_AcquireExtraClient interface {
+	Recv() (*AcquireResponse, error)
+	grpc.ClientStream
+}
+
+type latchServiceAcquireExtraClient struct {
+	grpc.ClientStream
+}
+
+func (x *latchServiceAcquireExtraClient) Recv() (*AcquireResponse, error) {
+	m := new(AcquireResponse)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func (c *latchServiceClient) Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error) {
 	out := new(ReleaseResponse)
 	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/Release", in, out, opts...)
@@ -272,7 +307,7 @@ func (c *latchServiceClient) OpenSession(ctx context.Context, in *OpenSessionReq
 }
 
 func (c *latchServiceClient) KeepAlive(ctx context.Context, opts ...grpc.CallOption) (LatchService_KeepAliveClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[3], "/latchd.v1.LatchService/KeepAlive", opts...)
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[4], "/latchd.v1.LatchService/KeepAlive", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -312,7 +347,7 @@ func (c *latchServiceClient) CloseSession(ctx context.Context, in *CloseSessionR
 }
 
 func (c *latchServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (LatchService_JoinClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[4], "/latchd.v1.LatchService/Join", opts...)
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[5], "/latchd.v1.LatchService/Join", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -398,7 +433,7 @@ func (c *latchServiceClient) Delete(ctx context.Context, in *DeleteRequest, opts
 }
 
 func (c *latchServiceClient) Observe(ctx context.Context, in *ObserveRequest, opts ...grpc.CallOption) (LatchService_ObserveClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[5], "/latchd.v1.LatchService/Observe", opts...)
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[6], "/latchd.v1.LatchService/Observe", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -464,6 +499,9 @@ type LatchServiceServer interface {
 	// Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
 	// fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
 	AcquireInMode(*AcquireRequest, LatchService_AcquireInModeServer) error
+	// AcquireInMode for an extra run, from which no minimum interval counts. Not with `min_interval_ms`. It needs cluster
+	// version 5.
+	AcquireExtra(*AcquireRequest, LatchService_AcquireExtraServer) error
 	// Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
 	// has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
@@ -539,6 +577,9 @@ func (UnimplementedLatchServiceServer) Acquire(*AcquireRequest, LatchService_Acq
 }
 func (UnimplementedLatchServiceServer) AcquireInMode(*AcquireRequest, LatchService_AcquireInModeServer) error {
 	return status.Errorf(codes.Unimplemented, "method AcquireInMode not implemented")
+}
+func (UnimplementedLatchServiceServer) AcquireExtra(*AcquireRequest, LatchService_AcquireExtraServer) error {
+	return status.Errorf(codes.Unimplemented, "method AcquireExtra not implemented")
 }
 func (UnimplementedLatchServiceServer) Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Release not implemented")
@@ -706,6 +747,27 @@ type latchServiceAcquireInModeServer struct {
 }
 
 func (x *latchServiceAcquireInModeServer) Send(m *AcquireResponse) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func _LatchService_AcquireExtra_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(AcquireRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LatchServiceServer).AcquireExtra(m, &latchServiceAcquireExtraServer{stream})
+}
+
+type LatchService_AcquireExtraServer interface {
+	Send(*AcquireResponse) error
+	grpc.ServerStream
+}
+
+type latchServiceAcquireExtraServer struct {
+	grpc.ServerStream
+}
+
+func (x *latchServiceAcquireExtraServer) Send(m *AcquireResponse) error {
 	return x.ServerStream.SendMsg(m)
 }
 
@@ -1156,6 +1218,11 @@ var _LatchService_serviceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "AcquireInMode",
 			Handler:       _LatchService_AcquireInMode_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "AcquireExtra",
+			Handler:       _LatchService_AcquireExtra_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -733,139 +733,98 @@ package nonisolated struct Latchd_V1_Loss: Sendable {
   package init() {}
 }
 
-package nonisolated struct Latchd_V1_AcquireRequest: @unchecked Sendable {
+package nonisolated struct Latchd_V1_AcquireRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var leaseID: UInt64 {
-    get {_storage._leaseID}
-    set {_uniqueStorage()._leaseID = newValue}
-  }
+  package var leaseID: UInt64 = 0
 
   /// The number of this acquisition in its lease: 1, 2, 3 … and never 0. Calls may arrive in any order, and numbers may
   /// be left out. A repetition with the same number, latch and participant changes nothing, and reports the present
   /// place. Each number is a participant of its own, so two numbers of one lease exclude each other.
-  package var requestID: UInt64 {
-    get {_storage._requestID}
-    set {_uniqueStorage()._requestID = newValue}
-  }
+  package var requestID: UInt64 = 0
 
   package var latch: Latchd_V1_LatchName {
-    get {_storage._latch ?? Latchd_V1_LatchName()}
-    set {_uniqueStorage()._latch = newValue}
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
   }
   /// Returns true if `latch` has been explicitly set.
-  package var hasLatch: Bool {_storage._latch != nil}
+  package var hasLatch: Bool {self._latch != nil}
   /// Clears the value of `latch`. Subsequent reads from it will return its default value.
-  package mutating func clearLatch() {_uniqueStorage()._latch = nil}
+  package mutating func clearLatch() {self._latch = nil}
 
   /// The participant's name, for example a host name. Not empty, at most 1024 bytes of UTF-8.
-  package var participant: String {
-    get {_storage._participant}
-    set {_uniqueStorage()._participant = newValue}
-  }
+  package var participant: String = String()
 
   /// A text that the participant publishes with its first grant, such as an address. At most 1024 bytes of UTF-8.
-  package var value: String {
-    get {_storage._value}
-    set {_uniqueStorage()._value = newValue}
-  }
+  package var value: String = String()
 
   /// The longest time to wait, in milliseconds of the cluster's log time. Absent: no limit. 0: only try. It counts
   /// from the first call with this request_id.
   package var waitMs: UInt64 {
-    get {_storage._waitMs ?? 0}
-    set {_uniqueStorage()._waitMs = newValue}
+    get {_waitMs ?? 0}
+    set {_waitMs = newValue}
   }
   /// Returns true if `waitMs` has been explicitly set.
-  package var hasWaitMs: Bool {_storage._waitMs != nil}
+  package var hasWaitMs: Bool {self._waitMs != nil}
   /// Clears the value of `waitMs`. Subsequent reads from it will return its default value.
-  package mutating func clearWaitMs() {_uniqueStorage()._waitMs = nil}
+  package mutating func clearWaitMs() {self._waitMs = nil}
 
   /// Whether to report changes of the position, as Join does. Otherwise QUEUED comes once, and then as a sign of life.
-  package var reportPosition: Bool {
-    get {_storage._reportPosition}
-    set {_uniqueStorage()._reportPosition = newValue}
-  }
+  package var reportPosition: Bool = false
 
   /// The number of participants that may hold the latch at once: 1 to 1000. 0: 1. The first participant of an empty
   /// latch sets it. While the latch has participants, a request with another number is refused; Join and Atomix mean 1.
-  package var slots: UInt32 {
-    get {_storage._slots}
-    set {_uniqueStorage()._slots = newValue}
-  }
+  package var slots: UInt32 = 0
 
   /// Gives SKIPPED instead of a place or a grant if a term of the latch began less than this long ago, in milliseconds
   /// of the cluster's log time. The cluster checks it when the request arrives, and again when its turn comes. At most
   /// 400 days. 0: no interval.
-  package var minIntervalMs: UInt64 {
-    get {_storage._minIntervalMs}
-    set {_uniqueStorage()._minIntervalMs = newValue}
-  }
+  package var minIntervalMs: UInt64 = 0
 
   /// Whether the participant is a reader. Up to 1000 readers hold together, each in a slot. Any other participant is a
   /// writer, and holds alone. A reader never passes a waiting writer. Not with `slots`, `min_interval_ms`, `priority` or
   /// `preempt_drain_ms`. A store must refuse a reader's token below the highest token of a writer, and a writer's token
   /// below the highest token of anybody.
-  package var shared: Bool {
-    get {_storage._shared}
-    set {_uniqueStorage()._shared = newValue}
-  }
+  package var shared: Bool = false
 
   /// The participant waits before all of lower priority, and behind all others. 0 is ordinary, and it may be negative.
-  package var priority: Int32 {
-    get {_storage._priority}
-    set {_uniqueStorage()._priority = newValue}
-  }
+  package var priority: Int32 = 0
 
   /// If present, the waiting participant asks a holder of lower priority to drain, and gives it so many milliseconds:
   /// 1 ms to 24 h. Only a holder with `hears_drain` or `keeps_grant` is asked. Not with `min_interval_ms`, or with a
   /// `wait_ms` of 0. From cluster version 4 on, a holder that was handed over asks nobody until it repeats its call.
   package var preemptDrainMs: UInt64 {
-    get {_storage._preemptDrainMs ?? 0}
-    set {_uniqueStorage()._preemptDrainMs = newValue}
+    get {_preemptDrainMs ?? 0}
+    set {_preemptDrainMs = newValue}
   }
   /// Returns true if `preemptDrainMs` has been explicitly set.
-  package var hasPreemptDrainMs: Bool {_storage._preemptDrainMs != nil}
+  package var hasPreemptDrainMs: Bool {self._preemptDrainMs != nil}
   /// Clears the value of `preemptDrainMs`. Subsequent reads from it will return its default value.
-  package mutating func clearPreemptDrainMs() {_uniqueStorage()._preemptDrainMs = nil}
+  package mutating func clearPreemptDrainMs() {self._preemptDrainMs = nil}
 
   /// Up to 63 further latches, which form a group with `latch`: the participant gets all or none. They use the numbers
   /// after `request_id`, in this order. The loss of one ends all. With `shared`, it reads all. Not with `slots`,
   /// `min_interval_ms`, `priority` or `preempt_drain_ms`.
-  package var also: [Latchd_V1_LatchName] {
-    get {_storage._also}
-    set {_uniqueStorage()._also = newValue}
-  }
+  package var also: [Latchd_V1_LatchName] = []
 
   /// Whether the client handles LeaseState.drains, so that it may be preempted. Acquire takes it too, and ignores it
   /// before cluster version 3.
-  package var hearsDrain: Bool {
-    get {_storage._hearsDrain}
-    set {_uniqueStorage()._hearsDrain = newValue}
-  }
+  package var hearsDrain: Bool = false
 
   /// Instead of `hears_drain`, for work that the client cannot end: a preemptor asks the holder, and then waits until it
   /// releases or its lease expires. Acquire takes it too. Before cluster version 4 such a holder is not asked. A holder
   /// with neither field refuses preemption.
-  package var keepsGrant: Bool {
-    get {_storage._keepsGrant}
-    set {_uniqueStorage()._keepsGrant = newValue}
-  }
-
-  /// Whether the term is an extra run, from which no minimum interval counts. Not with `min_interval_ms`. Acquire takes it
-  /// too. It needs cluster version 5: ask Cluster.Status first, because a node of 0.4 ignores it.
-  package var extra: Bool {
-    get {_storage._extra}
-    set {_uniqueStorage()._extra = newValue}
-  }
+  package var keepsGrant: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+  fileprivate var _waitMs: UInt64? = nil
+  fileprivate var _preemptDrainMs: UInt64? = nil
 }
 
 package nonisolated struct Latchd_V1_AcquireResponse: Sendable {
@@ -1139,37 +1098,36 @@ package nonisolated struct Latchd_V1_GrantVerdict: Sendable {
   fileprivate var _drain: Latchd_V1_DrainState? = nil
 }
 
-package nonisolated struct Latchd_V1_PollAcquireRequest: Sendable {
+package nonisolated struct Latchd_V1_PollAcquireRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var acquire: Latchd_V1_AcquireRequest {
-    get {_acquire ?? Latchd_V1_AcquireRequest()}
-    set {_acquire = newValue}
+    get {_storage._acquire ?? Latchd_V1_AcquireRequest()}
+    set {_uniqueStorage()._acquire = newValue}
   }
   /// Returns true if `acquire` has been explicitly set.
-  package var hasAcquire: Bool {self._acquire != nil}
+  package var hasAcquire: Bool {_storage._acquire != nil}
   /// Clears the value of `acquire`. Subsequent reads from it will return its default value.
-  package mutating func clearAcquire() {self._acquire = nil}
+  package mutating func clearAcquire() {_uniqueStorage()._acquire = nil}
 
   /// The longest time for which the node holds the answer back, in milliseconds. Absent: 4.7 s. The node shortens it to
   /// 60 s, and to nine tenths of the call's timeout.
   package var pollMs: UInt64 {
-    get {_pollMs ?? 0}
-    set {_pollMs = newValue}
+    get {_storage._pollMs ?? 0}
+    set {_uniqueStorage()._pollMs = newValue}
   }
   /// Returns true if `pollMs` has been explicitly set.
-  package var hasPollMs: Bool {self._pollMs != nil}
+  package var hasPollMs: Bool {_storage._pollMs != nil}
   /// Clears the value of `pollMs`. Subsequent reads from it will return its default value.
-  package mutating func clearPollMs() {self._pollMs = nil}
+  package mutating func clearPollMs() {_uniqueStorage()._pollMs = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _acquire: Latchd_V1_AcquireRequest? = nil
-  fileprivate var _pollMs: UInt64? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_PollLeaseRequest: Sendable {
@@ -2914,174 +2872,103 @@ nonisolated extension Latchd_V1_Loss: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AcquireRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0\u{1}slots\0\u{3}min_interval_ms\0\u{1}shared\0\u{1}priority\0\u{3}preempt_drain_ms\0\u{1}also\0\u{3}hears_drain\0\u{3}keeps_grant\0\u{1}extra\0")
-
-  fileprivate class _StorageClass {
-    var _leaseID: UInt64 = 0
-    var _requestID: UInt64 = 0
-    var _latch: Latchd_V1_LatchName? = nil
-    var _participant: String = String()
-    var _value: String = String()
-    var _waitMs: UInt64? = nil
-    var _reportPosition: Bool = false
-    var _slots: UInt32 = 0
-    var _minIntervalMs: UInt64 = 0
-    var _shared: Bool = false
-    var _priority: Int32 = 0
-    var _preemptDrainMs: UInt64? = nil
-    var _also: [Latchd_V1_LatchName] = []
-    var _hearsDrain: Bool = false
-    var _keepsGrant: Bool = false
-    var _extra: Bool = false
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _leaseID = source._leaseID
-      _requestID = source._requestID
-      _latch = source._latch
-      _participant = source._participant
-      _value = source._value
-      _waitMs = source._waitMs
-      _reportPosition = source._reportPosition
-      _slots = source._slots
-      _minIntervalMs = source._minIntervalMs
-      _shared = source._shared
-      _priority = source._priority
-      _preemptDrainMs = source._preemptDrainMs
-      _also = source._also
-      _hearsDrain = source._hearsDrain
-      _keepsGrant = source._keepsGrant
-      _extra = source._extra
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0\u{1}slots\0\u{3}min_interval_ms\0\u{1}shared\0\u{1}priority\0\u{3}preempt_drain_ms\0\u{1}also\0\u{3}hears_drain\0\u{3}keeps_grant\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularUInt64Field(value: &_storage._leaseID) }()
-        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._requestID) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._latch) }()
-        case 4: try { try decoder.decodeSingularStringField(value: &_storage._participant) }()
-        case 5: try { try decoder.decodeSingularStringField(value: &_storage._value) }()
-        case 6: try { try decoder.decodeSingularUInt64Field(value: &_storage._waitMs) }()
-        case 7: try { try decoder.decodeSingularBoolField(value: &_storage._reportPosition) }()
-        case 8: try { try decoder.decodeSingularUInt32Field(value: &_storage._slots) }()
-        case 9: try { try decoder.decodeSingularUInt64Field(value: &_storage._minIntervalMs) }()
-        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._shared) }()
-        case 11: try { try decoder.decodeSingularSInt32Field(value: &_storage._priority) }()
-        case 12: try { try decoder.decodeSingularUInt64Field(value: &_storage._preemptDrainMs) }()
-        case 13: try { try decoder.decodeRepeatedMessageField(value: &_storage._also) }()
-        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._hearsDrain) }()
-        case 15: try { try decoder.decodeSingularBoolField(value: &_storage._keepsGrant) }()
-        case 16: try { try decoder.decodeSingularBoolField(value: &_storage._extra) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.participant) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.value) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self._waitMs) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.reportPosition) }()
+      case 8: try { try decoder.decodeSingularUInt32Field(value: &self.slots) }()
+      case 9: try { try decoder.decodeSingularUInt64Field(value: &self.minIntervalMs) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self.shared) }()
+      case 11: try { try decoder.decodeSingularSInt32Field(value: &self.priority) }()
+      case 12: try { try decoder.decodeSingularUInt64Field(value: &self._preemptDrainMs) }()
+      case 13: try { try decoder.decodeRepeatedMessageField(value: &self.also) }()
+      case 14: try { try decoder.decodeSingularBoolField(value: &self.hearsDrain) }()
+      case 15: try { try decoder.decodeSingularBoolField(value: &self.keepsGrant) }()
+      default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      if _storage._leaseID != 0 {
-        try visitor.visitSingularUInt64Field(value: _storage._leaseID, fieldNumber: 1)
-      }
-      if _storage._requestID != 0 {
-        try visitor.visitSingularUInt64Field(value: _storage._requestID, fieldNumber: 2)
-      }
-      try { if let v = _storage._latch {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-      } }()
-      if !_storage._participant.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._participant, fieldNumber: 4)
-      }
-      if !_storage._value.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._value, fieldNumber: 5)
-      }
-      try { if let v = _storage._waitMs {
-        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
-      } }()
-      if _storage._reportPosition != false {
-        try visitor.visitSingularBoolField(value: _storage._reportPosition, fieldNumber: 7)
-      }
-      if _storage._slots != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._slots, fieldNumber: 8)
-      }
-      if _storage._minIntervalMs != 0 {
-        try visitor.visitSingularUInt64Field(value: _storage._minIntervalMs, fieldNumber: 9)
-      }
-      if _storage._shared != false {
-        try visitor.visitSingularBoolField(value: _storage._shared, fieldNumber: 10)
-      }
-      if _storage._priority != 0 {
-        try visitor.visitSingularSInt32Field(value: _storage._priority, fieldNumber: 11)
-      }
-      try { if let v = _storage._preemptDrainMs {
-        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 12)
-      } }()
-      if !_storage._also.isEmpty {
-        try visitor.visitRepeatedMessageField(value: _storage._also, fieldNumber: 13)
-      }
-      if _storage._hearsDrain != false {
-        try visitor.visitSingularBoolField(value: _storage._hearsDrain, fieldNumber: 14)
-      }
-      if _storage._keepsGrant != false {
-        try visitor.visitSingularBoolField(value: _storage._keepsGrant, fieldNumber: 15)
-      }
-      if _storage._extra != false {
-        try visitor.visitSingularBoolField(value: _storage._extra, fieldNumber: 16)
-      }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if self.requestID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 2)
+    }
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.participant.isEmpty {
+      try visitor.visitSingularStringField(value: self.participant, fieldNumber: 4)
+    }
+    if !self.value.isEmpty {
+      try visitor.visitSingularStringField(value: self.value, fieldNumber: 5)
+    }
+    try { if let v = self._waitMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
+    } }()
+    if self.reportPosition != false {
+      try visitor.visitSingularBoolField(value: self.reportPosition, fieldNumber: 7)
+    }
+    if self.slots != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slots, fieldNumber: 8)
+    }
+    if self.minIntervalMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.minIntervalMs, fieldNumber: 9)
+    }
+    if self.shared != false {
+      try visitor.visitSingularBoolField(value: self.shared, fieldNumber: 10)
+    }
+    if self.priority != 0 {
+      try visitor.visitSingularSInt32Field(value: self.priority, fieldNumber: 11)
+    }
+    try { if let v = self._preemptDrainMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 12)
+    } }()
+    if !self.also.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.also, fieldNumber: 13)
+    }
+    if self.hearsDrain != false {
+      try visitor.visitSingularBoolField(value: self.hearsDrain, fieldNumber: 14)
+    }
+    if self.keepsGrant != false {
+      try visitor.visitSingularBoolField(value: self.keepsGrant, fieldNumber: 15)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_AcquireRequest, rhs: Latchd_V1_AcquireRequest) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._leaseID != rhs_storage._leaseID {return false}
-        if _storage._requestID != rhs_storage._requestID {return false}
-        if _storage._latch != rhs_storage._latch {return false}
-        if _storage._participant != rhs_storage._participant {return false}
-        if _storage._value != rhs_storage._value {return false}
-        if _storage._waitMs != rhs_storage._waitMs {return false}
-        if _storage._reportPosition != rhs_storage._reportPosition {return false}
-        if _storage._slots != rhs_storage._slots {return false}
-        if _storage._minIntervalMs != rhs_storage._minIntervalMs {return false}
-        if _storage._shared != rhs_storage._shared {return false}
-        if _storage._priority != rhs_storage._priority {return false}
-        if _storage._preemptDrainMs != rhs_storage._preemptDrainMs {return false}
-        if _storage._also != rhs_storage._also {return false}
-        if _storage._hearsDrain != rhs_storage._hearsDrain {return false}
-        if _storage._keepsGrant != rhs_storage._keepsGrant {return false}
-        if _storage._extra != rhs_storage._extra {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs._latch != rhs._latch {return false}
+    if lhs.participant != rhs.participant {return false}
+    if lhs.value != rhs.value {return false}
+    if lhs._waitMs != rhs._waitMs {return false}
+    if lhs.reportPosition != rhs.reportPosition {return false}
+    if lhs.slots != rhs.slots {return false}
+    if lhs.minIntervalMs != rhs.minIntervalMs {return false}
+    if lhs.shared != rhs.shared {return false}
+    if lhs.priority != rhs.priority {return false}
+    if lhs._preemptDrainMs != rhs._preemptDrainMs {return false}
+    if lhs.also != rhs.also {return false}
+    if lhs.hearsDrain != rhs.hearsDrain {return false}
+    if lhs.keepsGrant != rhs.keepsGrant {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3592,36 +3479,74 @@ nonisolated extension Latchd_V1_PollAcquireRequest: SwiftProtobuf.Message, Swift
   package static let protoMessageName: String = _protobuf_package + ".PollAcquireRequest"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}acquire\0\u{3}poll_ms\0")
 
+  fileprivate class _StorageClass {
+    var _acquire: Latchd_V1_AcquireRequest? = nil
+    var _pollMs: UInt64? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _acquire = source._acquire
+      _pollMs = source._pollMs
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._acquire) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self._pollMs) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._acquire) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._pollMs) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._acquire {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._pollMs {
-      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 2)
-    } }()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._acquire {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._pollMs {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 2)
+      } }()
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_PollAcquireRequest, rhs: Latchd_V1_PollAcquireRequest) -> Bool {
-    if lhs._acquire != rhs._acquire {return false}
-    if lhs._pollMs != rhs._pollMs {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._acquire != rhs_storage._acquire {return false}
+        if _storage._pollMs != rhs_storage._pollMs {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

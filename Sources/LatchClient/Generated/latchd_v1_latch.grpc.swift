@@ -86,6 +86,19 @@ package enum Latchd_V1_LatchService: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "AcquireExtra" metadata.
+        package enum AcquireExtra: Sendable {
+            /// Request type for "AcquireExtra".
+            package typealias Input = Latchd_V1_AcquireRequest
+            /// Response type for "AcquireExtra".
+            package typealias Output = Latchd_V1_AcquireResponse
+            /// Descriptor for "AcquireExtra".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "AcquireExtra",
+                type: .serverStreaming
+            )
+        }
         /// Namespace for "Release" metadata.
         package enum Release: Sendable {
             /// Request type for "Release".
@@ -340,6 +353,7 @@ package enum Latchd_V1_LatchService: Sendable {
             WatchLease.descriptor,
             Acquire.descriptor,
             AcquireInMode.descriptor,
+            AcquireExtra.descriptor,
             Release.descriptor,
             Identify.descriptor,
             Renew.descriptor,
@@ -510,6 +524,30 @@ extension Latchd_V1_LatchService {
         ///       already finished.
         /// - Returns: The result of `handleResponse`.
         func acquireInMode<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_AcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "AcquireExtra" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > AcquireInMode for an extra run, from which no minimum interval counts. Not with `min_interval_ms`. It needs cluster
+        /// > version 5.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_AcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func acquireExtra<Result>(
             request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
             serializer: some GRPCCore.MessageSerializer<Latchd_V1_AcquireRequest>,
             deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
@@ -1168,6 +1206,39 @@ extension Latchd_V1_LatchService {
             try await self.client.serverStreaming(
                 request: request,
                 descriptor: Latchd_V1_LatchService.Method.AcquireInMode.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "AcquireExtra" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > AcquireInMode for an extra run, from which no minimum interval counts. Not with `min_interval_ms`. It needs cluster
+        /// > version 5.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_AcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func acquireExtra<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_AcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.AcquireExtra.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1978,6 +2049,34 @@ extension Latchd_V1_LatchService.ClientProtocol {
         )
     }
 
+    /// Call the "AcquireExtra" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > AcquireInMode for an extra run, from which no minimum interval counts. Not with `min_interval_ms`. It needs cluster
+    /// > version 5.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func acquireExtra<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.acquireExtra(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_AcquireRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_AcquireResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Release" method.
     ///
     /// > Source IDL Documentation:
@@ -2699,6 +2798,38 @@ extension Latchd_V1_LatchService.ClientProtocol {
             metadata: metadata
         )
         return try await self.acquireInMode(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "AcquireExtra" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > AcquireInMode for an extra run, from which no minimum interval counts. Not with `min_interval_ms`. It needs cluster
+    /// > version 5.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func acquireExtra<Result>(
+        _ message: Latchd_V1_AcquireRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.acquireExtra(
             request: request,
             options: options,
             onResponse: handleResponse

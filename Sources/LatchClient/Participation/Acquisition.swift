@@ -243,7 +243,10 @@ final class Acquisition: Sendable {
         guard ask.isWanted else { throw CancellationError() }
         do {
             try await calls.call(
-                request.mode.isPlain ? Method.Acquire.descriptor : Method.AcquireInMode.descriptor,
+                request.mode.isExtra
+                    ? Method.AcquireExtra.descriptor
+                    : request.mode.isPlain
+                        ? Method.Acquire.descriptor : Method.AcquireInMode.descriptor,
                 request.wire(leaseID: lease.id, requestID: ask.requestID), in: attempt,
                 isStream: true
             ) { end in

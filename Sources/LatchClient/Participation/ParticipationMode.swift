@@ -13,7 +13,7 @@ package struct ParticipationMode: Sendable, Hashable {
     package var isPreemptible: Bool
     /// Whether the program can end the work by force. A cancellation only asks a task to end.
     package var endsWork: Bool
-    /// Whether no minimum interval counts from the term. The caller must require level 5 first.
+    /// Whether no minimum interval counts from the term. Needs level 5.
     package var isExtra: Bool = false
 
     package init(

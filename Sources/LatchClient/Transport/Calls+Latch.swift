@@ -87,7 +87,6 @@ extension ParticipationRequest {
             }
             $0.hearsDrain = mode.hearsDrain
             $0.keepsGrant = mode.keepsGrant
-            $0.extra = mode.isExtra
             guard !mode.isPlain else { return }
             $0.shared = mode.isShared
             $0.priority = Int32(mode.priority)

@@ -19,6 +19,7 @@ extension LatchService {
             method("LatchService/WatchLease", kind: .serverStreaming, watchLease),
             method("LatchService/Acquire", kind: .serverStreaming, acquire),
             method("LatchService/AcquireInMode", kind: .serverStreaming, acquireInMode),
+            method("LatchService/AcquireExtra", kind: .serverStreaming, acquireExtra),
             method("LatchService/Release", release),
             method("LatchService/OpenSession", openSession),
             Method("/latchd.v1.LatchService/KeepAlive", kind: .bidirectional, connect: .latchd) {

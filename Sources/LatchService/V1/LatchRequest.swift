@@ -55,7 +55,9 @@ enum LatchRequest {
     }
 
     /// Checks a request for latches, and that its modes fit together.
-    static func acquisition(_ request: Latchd_V1_AcquireRequest) throws(Failure) -> Acquisition {
+    static func acquisition(_ request: Latchd_V1_AcquireRequest, isExtra: Bool = false)
+        throws(Failure) -> Acquisition
+    {
         let key = try acquisition(lease: request.leaseID, requestID: request.requestID)
         let latch = try name(request.latch, isPresent: request.hasLatch)
         let participant = try Self.participant(request.participant)
@@ -71,7 +73,7 @@ enum LatchRequest {
             isShared: request.shared, priority: request.priority,
             preemptMilliseconds: request.hasPreemptDrainMs
                 ? try drainTime(request.preemptDrainMs, "preempt_drain_ms") : nil,
-            hearsDrain: request.hearsDrain, keepsGrant: request.keepsGrant, isExtra: request.extra)
+            hearsDrain: request.hearsDrain, keepsGrant: request.keepsGrant, isExtra: isExtra)
         let checked = Acquisition(
             latch, lease: key.owner, requestID: key.requestID, participant: participant,
             value: request.value,

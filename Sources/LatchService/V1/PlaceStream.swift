@@ -32,7 +32,17 @@ extension LatchService {
     @Sendable func acquireInMode(
         _ call: Call, _ request: Latchd_V1_AcquireRequest
     ) throws(Failure) {
-        let acquisition = try LatchRequest.acquisition(request)
+        submit(try LatchRequest.acquisition(request), call, request)
+    }
+
+    @Sendable func acquireExtra(_ call: Call, _ request: Latchd_V1_AcquireRequest) throws(Failure) {
+        submit(try LatchRequest.acquisition(request, isExtra: true), call, request)
+    }
+
+    @inline(__always)
+    private func submit(
+        _ acquisition: Acquisition, _ call: Call, _ request: Latchd_V1_AcquireRequest
+    ) {
         let stream = PlaceStream(call, node: node, Interest(acquisition, request))
         node.submit(.join(.acquire(acquisition), stream), from: call.caller)
     }

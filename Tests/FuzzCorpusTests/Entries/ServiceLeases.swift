@@ -73,13 +73,12 @@ extension ServiceCall {
             let name = Self.name(request.latch, request.hasLatch),
             request.slots <= 1_000, request.minIntervalMs <= 400 * 86_400_000,
             !request.hearsDrain || !request.keepsGrant,
-            !request.extra || request.minIntervalMs == 0,
             takesModes(of: request), Set(also + [name]).count == request.also.count + 1
         else { return }
         let mode = Mode(
             isShared: request.shared, priority: request.priority,
             preemptMilliseconds: request.hasPreemptDrainMs ? request.preemptDrainMs : nil,
-            hearsDrain: request.hearsDrain, keepsGrant: request.keepsGrant, isExtra: request.extra)
+            hearsDrain: request.hearsDrain, keepsGrant: request.keepsGrant)
         let acquisition = Acquisition(
             name, lease: request.leaseID, requestID: request.requestID,
             participant: request.participant, value: request.value,

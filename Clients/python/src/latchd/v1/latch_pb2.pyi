@@ -49,9 +49,8 @@ TOKEN_VERDICT_UNKNOWN: TokenVerdict
 TOKEN_VERDICT_UNSPECIFIED: TokenVerdict
 
 class AcquireRequest(_message.Message):
-    __slots__ = ["also", "extra", "hears_drain", "keeps_grant", "latch", "lease_id", "min_interval_ms", "participant", "preempt_drain_ms", "priority", "report_position", "request_id", "shared", "slots", "value", "wait_ms"]
+    __slots__ = ["also", "hears_drain", "keeps_grant", "latch", "lease_id", "min_interval_ms", "participant", "preempt_drain_ms", "priority", "report_position", "request_id", "shared", "slots", "value", "wait_ms"]
     ALSO_FIELD_NUMBER: _ClassVar[int]
-    EXTRA_FIELD_NUMBER: _ClassVar[int]
     HEARS_DRAIN_FIELD_NUMBER: _ClassVar[int]
     KEEPS_GRANT_FIELD_NUMBER: _ClassVar[int]
     LATCH_FIELD_NUMBER: _ClassVar[int]
@@ -67,7 +66,6 @@ class AcquireRequest(_message.Message):
     VALUE_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     also: _containers.RepeatedCompositeFieldContainer[LatchName]
-    extra: bool
     hears_drain: bool
     keeps_grant: bool
     latch: LatchName
@@ -82,7 +80,7 @@ class AcquireRequest(_message.Message):
     slots: int
     value: str
     wait_ms: int
-    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ..., keeps_grant: bool = ..., extra: bool = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ..., keeps_grant: bool = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
     __slots__ = ["cause", "fencing_token", "grants", "heartbeat", "holder", "index", "pauses", "position", "session_id", "since_last_term_ms", "slot", "state", "term", "waits_for"]

@@ -57,6 +57,11 @@ class LatchServiceStub(object):
                 request_serializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
                 response_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
                 )
+        self.AcquireExtra = channel.unary_stream(
+                '/latchd.v1.LatchService/AcquireExtra',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
+                )
         self.Release = channel.unary_unary(
                 '/latchd.v1.LatchService/Release',
                 request_serializer=latchd_dot_v1_dot_latch__pb2.ReleaseRequest.SerializeToString,
@@ -208,6 +213,14 @@ class LatchServiceServicer(object):
     def AcquireInMode(self, request, context):
         """Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
         fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AcquireExtra(self, request, context):
+        """AcquireInMode for an extra run, from which no minimum interval counts. Not with `min_interval_ms`. It needs cluster
+        version 5.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -389,6 +402,11 @@ def add_LatchServiceServicer_to_server(servicer, server):
             ),
             'AcquireInMode': grpc.unary_stream_rpc_method_handler(
                     servicer.AcquireInMode,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.SerializeToString,
+            ),
+            'AcquireExtra': grpc.unary_stream_rpc_method_handler(
+                    servicer.AcquireExtra,
                     request_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.FromString,
                     response_serializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.SerializeToString,
             ),
@@ -595,6 +613,23 @@ class LatchService(object):
             timeout=None,
             metadata=None):
         return grpc.experimental.unary_stream(request, target, '/latchd.v1.LatchService/AcquireInMode',
+            latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def AcquireExtra(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(request, target, '/latchd.v1.LatchService/AcquireExtra',
             latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
             latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
             options, channel_credentials,
