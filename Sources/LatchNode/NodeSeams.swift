@@ -104,7 +104,7 @@ extension LatchNode {
 /// Observes the terms of latches, on the node's loop, for metrics.
 package protocol TermObserver: AnyObject, Sendable {
     /// Called when this node has applied the entry that began or ended a term.
-    func termChanged(_ change: TermChange)
+    func termChanged(_ change: consuming TermChange)
     /// Called when this node has applied the entry that deleted a latch.
     func latchDeleted(_ deleted: DeletedLatch)
 }

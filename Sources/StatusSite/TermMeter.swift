@@ -42,7 +42,7 @@ package final class TermMeter: TermObserver, @unchecked Sendable {
         self.lastOldIndex = lastOldIndex
     }
 
-    package func termChanged(_ change: TermChange) {
+    package func termChanged(_ change: consuming TermChange) {
         reading.note(change, after: lastOldIndex)
     }
 
@@ -67,7 +67,16 @@ extension TermMeter.Reading {
     /// The page shows fewer than half of them.
     private static let changesKept = 256
 
-    fileprivate mutating func note(_ change: TermChange, after lastOldIndex: UInt64) {
+    fileprivate mutating func note(_ change: consuming TermChange, after lastOldIndex: UInt64) {
+        measure(change, after: lastOldIndex)
+        count += 1
+        if changes.count >= Self.changesKept { changes.removeFirst(Self.changesKept / 2) }
+        changes.append((count, change))
+    }
+
+    /// It stays a call, so that its caller can move the change and need not copy it.
+    @inline(never)
+    private mutating func measure(_ change: TermChange, after lastOldIndex: UInt64) {
         let (cause, isNews) = (change.edge.cause, change.edge.index > lastOldIndex)
         for record in change.unusualEnds {
             incidents.note(record, of: change.name, overlap: change.overlapBoundMilliseconds)
@@ -81,8 +90,5 @@ extension TermMeter.Reading {
             case .joined, .resigned, .closed, .deleted, .restored: break
             }
         }
-        count += 1
-        if changes.count >= Self.changesKept { changes.removeFirst(Self.changesKept / 2) }
-        changes.append((count, change))
     }
 }

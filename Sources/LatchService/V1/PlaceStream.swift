@@ -32,17 +32,17 @@ extension LatchService {
     @Sendable func acquireInMode(
         _ call: Call, _ request: Latchd_V1_AcquireRequest
     ) throws(Failure) {
-        submit(try LatchRequest.acquisition(request), call, request)
+        try acquire(call, request, isExtra: false)
     }
 
     @Sendable func acquireExtra(_ call: Call, _ request: Latchd_V1_AcquireRequest) throws(Failure) {
-        submit(try LatchRequest.acquisition(request, isExtra: true), call, request)
+        try acquire(call, request, isExtra: true)
     }
 
-    @inline(__always)
-    private func submit(
-        _ acquisition: Acquisition, _ call: Call, _ request: Latchd_V1_AcquireRequest
-    ) {
+    private func acquire(
+        _ call: Call, _ request: Latchd_V1_AcquireRequest, isExtra: Bool
+    ) throws(Failure) {
+        let acquisition = try LatchRequest.acquisition(request, isExtra: isExtra)
         let stream = PlaceStream(call, node: node, Interest(acquisition, request))
         node.submit(.join(.acquire(acquisition), stream), from: call.caller)
     }
