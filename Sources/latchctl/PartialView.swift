@@ -2,7 +2,7 @@ import LatchClient
 
 extension LatchCluster {
     /// Returns a sentence if the caller's rights may hide latches from a list, and else nil.
-    /// - Parameter verb: What was done with the others, such as "listed".
+    /// - Parameter verb: The sentence ends with this word, such as "listed".
     func partialView(namespace: String?, prefix: String = "", _ verb: String) async throws
         -> String?
     {
