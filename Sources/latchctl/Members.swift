@@ -14,12 +14,16 @@ struct Members: AsyncParsableCommand {
             Examples:
               latchctl members
               latchctl members list --json
+              latchctl members ok-to-stop 2
               latchctl members remove 4
               latchctl members size 5
 
             Exit codes: 0 done, 1 the cluster refused or did not answer.
             """,
-        subcommands: [ListMembers.self, RemoveMember.self, ResizeMembers.self],
+        subcommands: [
+            ListMembers.self, RemoveMember.self, ResizeMembers.self, OkToStop.self,
+            AwaitMembers.self,
+        ],
         defaultSubcommand: ListMembers.self)
 }
 
@@ -78,10 +82,22 @@ struct RemoveMember: AsyncParsableCommand {
     @Flag(help: "Remove it even if the others cannot stand one more loss then.")
     var force = false
 
+    @Flag(help: "Succeed for a node that is no member, so that a script can repeat the command.")
+    var ifMember: Bool = false
+
     func run() async throws {
         try await cluster.withCluster { cluster in
             for node in nodes {
-                try await cluster.removeMember(node, force: force)
+                do {
+                    try await cluster.removeMember(node, force: force)
+                } catch let error as LatchError where ifMember && error.code == .refused {
+                    let members: [MemberStatus]? = try await cluster.status().leader?.members
+                    guard let members, !members.contains(where: { $0.id == node }) else {
+                        throw error
+                    }
+                    telling.say("Node \(node) is no member.", ["done": "nothing", "node": node])
+                    continue
+                }
                 telling.say("Node \(node) leaves the cluster.", ["done": "removed", "node": node])
             }
         }
@@ -231,6 +247,7 @@ private func memberState(
     let behind = leader.commitIndex - min(leader.commitIndex, member.replication?.matchIndex ?? 0)
     guard behind <= 1_000 else { return ("learns: \(behind) entries behind", .doubtful) }
     guard node?.status?.isReady != false else { return ("not ready", .doubtful) }
+    if status.awaitsVote(member.id) { return ("waits for its vote", .doubtful) }
     switch member.standing {
     case .learner: return ("ready, a spare", .good)
     case .observer: return ("ready, never votes", .good)

@@ -145,7 +145,7 @@ extension ClusterStatus {
 private func tone(_ node: ClusterStatus.Node, _ status: ClusterStatus) -> Tone {
     guard let own = node.status else { return status.links(to: node).isEmpty ? .bad : .doubtful }
     guard alarm(of: own, in: status) == nil else { return .bad }
-    guard own.isReady else { return .doubtful }
+    guard own.isReady, !status.awaitsVote(own.id) else { return .doubtful }
     switch status.replication(of: node)?.pace {
     case .snapshot, .probe: return .doubtful
     case .replicate, .unknown, nil: return .good
@@ -167,7 +167,7 @@ private func statusRow(_ node: ClusterStatus.Node, in status: ClusterStatus) -> 
         String(own.lastApplied), status.lag(of: node).map(String.init) ?? "-", match, heard,
         own.snapshotIndex == 0 ? "-" : String(own.snapshotIndex), readable(own.uptime),
         readable(own.sinceConfiguration),
-        alarm(of: own, in: status) ?? nodeState(own, replication),
+        alarm(of: own, in: status) ?? nodeState(own, replication, in: status),
     ]
 }
 
@@ -175,7 +175,7 @@ private func statusRow(_ node: ClusterStatus.Node, in status: ClusterStatus) -> 
 private func role(of own: NodeStatus, in status: ClusterStatus) -> String {
     let standing = (status.leader ?? own).members.first { $0.id == own.id }?.standing
     switch standing {
-    case .learner: return "spare"
+    case .learner: return status.awaitsVote(own.id) ? "learner" : "spare"
     case .observer: return "observer"
     case .voter, .unknown, nil: return own.role.rawValue
     }
@@ -209,12 +209,15 @@ private func alarm(of own: NodeStatus, in status: ClusterStatus) -> String? {
     return alarms.first { kinds.contains($0.key) }?.value
 }
 
-private func nodeState(_ own: NodeStatus, _ replication: MemberStatus.Replication?) -> String {
+private func nodeState(
+    _ own: NodeStatus, _ replication: MemberStatus.Replication?, in status: ClusterStatus
+) -> String {
     guard own.isReady else {
         guard let leader = own.leaderID else { return "not ready: knows no leader" }
         let isLinked = own.members.contains { $0.id == leader && $0.isLinked }
         return isLinked ? "not ready: catching up" : "not ready: no link to the leader"
     }
+    if status.awaitsVote(own.id) { return "waits for its vote" }
     switch replication?.pace {
     case .snapshot: return "receives a snapshot"
     case .probe: return "ready, being probed"

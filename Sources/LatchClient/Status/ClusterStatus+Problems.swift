@@ -56,7 +56,7 @@ extension ClusterStatus {
         return "it trusts an authority that is unknown on node \(names). Give all the same ca.crt"
     }
 
-    private func answer(of id: UInt32) -> NodeStatus? { nodes.first { $0.id == id }?.status }
+    func answer(of id: UInt32) -> NodeStatus? { nodes.first { $0.id == id }?.status }
 
     /// Whether the node's digest is not that of most nodes that have applied the same entries.
     private func hasDiverged(_ node: NodeStatus) -> Bool {
