@@ -68,6 +68,8 @@ package struct Health: Sendable, Equatable {
     private static func ready(_ status: NodeStatus) -> Check {
         let text: String
         switch status.readiness {
+        case .ready where status.awaitsVote:
+            return Check(name: .ready, passes: false, reason: "a learner that waits for its vote")
         case .ready: text = "calls are decided"
         case .stopping: text = "the node is stopping"
         case .notReady where status.rivalry.standsBack: text = status.rivalry.reason

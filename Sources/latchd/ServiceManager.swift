@@ -10,7 +10,7 @@ import Synchronization
 ///
 /// - `READY=1` says that this node can decide calls, so that a rolling upgrade can continue with
 ///   the next node. After ``patience`` it is sent even without a majority, because the nodes of a
-///   new cluster wait for each other.
+///   new cluster wait for each other. A learner that is about to vote waits for that.
 /// - `WATCHDOG=1` is sent only after the node's loop has answered a question. So the manager
 ///   notices a node that hangs.
 ///
@@ -65,8 +65,8 @@ final class ServiceManager: Sendable {
                 from: .unchecked)
         }
         // Report readiness at once, not only at the next interval.
-        node.observeReadiness { [self] readiness in
-            if readiness == .ready { tell([], isReady: true) }
+        node.observeReadiness { [self, weak node] readiness in
+            if readiness == .ready, node?.status.awaitsVote == false { tell([], isReady: true) }
         }
     }
 
@@ -86,9 +86,11 @@ final class ServiceManager: Sendable {
     ) {
         let pulse = watchdog == nil ? [] : ["WATCHDOG=1"]
         guard case .success(let status) = result else { return tell(pulse, isReady: false) }
+        // The manager kills a service whose start takes too long.
+        let waits: Bool = status.awaitsVote && status.uptimeMilliseconds < 60_000
         tell(
             pulse, status: Self.line(status, members: status.members.count),
-            isReady: status.readiness == .ready || !isPatient)
+            isReady: (status.readiness == .ready || !isPatient) && !waits)
     }
 
     /// Sends the changes since the last report. Unsent changes are sent at the next interval.
@@ -119,6 +121,7 @@ final class ServiceManager: Sendable {
         guard status.readiness == .ready, let leader = status.raft.leader else {
             return "not ready: no leader within reach, \(term)"
         }
+        if status.awaitsVote { return "not ready: waits for its vote, \(term)" }
         return status.raft.role == .leader
             ? "ready: leads in \(term)" : "ready: follows node \(leader) in \(term)"
     }

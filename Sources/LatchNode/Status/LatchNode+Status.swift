@@ -26,6 +26,7 @@ extension LatchNode {
     /// The current status. Use it on `loop` only.
     var currentStatus: NodeStatus {
         let machine: LatchMachine = machine
+        let voters: [ServerID] = raft.log.configuration(at: raft.commitIndex).voters
         return NodeStatus(
             raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
             acquisitions: machine.acquisitionCount, renewalsPerSecond: machine.renewalsPerSecond,
@@ -41,6 +42,7 @@ extension LatchNode {
             tuning: tuning, file: life.file, problems: problems(at: now),
             rivalry: peers.rivalWatch.rivalry,
             keys: machine.keyCount, keyWatches: watchers.keys.count,
-            storedBytes: (raft.snapshot?.data.count ?? 0) + raft.log.payloadBytes)
+            storedBytes: (raft.snapshot?.data.count ?? 0) + raft.log.payloadBytes,
+            hasCommittedVote: voters.contains(settings.server))
     }
 }

@@ -36,12 +36,34 @@ package struct NodeStatus: Sendable {
     package var keyWatches: Int = 0
     /// The bytes of the snapshot, and of the commands in the log.
     package var storedBytes: Int = 0
+    /// Whether the committed members give this node a vote.
+    package var hasCommittedVote: Bool = true
     /// This process, and those at the ends of its links. Only the answer to a request has them.
     package var sightings: [ProcessSighting] = []
 
     /// The servers that have a successor. They keep their vote until it takes their place.
     package var replaced: [Member] {
         raft.configuration.members.filter { old in members.contains { $0.succeeds(old) } }
+    }
+
+    /// Whether this node is to get a vote. It serves clients, but another node must not stop yet.
+    package var awaitsVote: Bool {
+        guard !hasCommittedVote else { return false }
+        let all: [Member] = raft.configuration.members
+        guard let own = raft.configuration[raft.id] else {
+            return raft.id.admittedAt > raft.commitIndex
+        }
+        // After a restart, only a leader can tell a voter what is committed.
+        if own.kind == .voter { return raft.leader != nil }
+        guard own.kind == .learner, own.departure == .stays else { return false }
+        if all.contains(where: { $0.kind == .voter && own.succeeds($0) }) { return true }
+        let voters: Int = all.count { $0.kind == .voter && $0.departure == .stays }
+        let learners: Int = all.count {
+            $0.kind == .learner && $0.departure == .stays
+                && ($0.id == own.id || connectedPeers.contains($0.id))
+        }
+        let missing: Int = min((voters + 1) | 1, raft.configuration.wantedVoters) - voters
+        return missing > 0 && learners >= missing
     }
 }
 

@@ -67,8 +67,41 @@ def silent_nodes(stage):
 @row("latchctl members remove, latchctl members size", "the cluster has the wanted members", Way.NAME)
 def members_that_do_not_exist(stage):
     stage.type("latchctl members remove 9", 1)
+    stage.type("latchctl members remove 9 --if-member", says="no member")
+    stage.type("latchctl members remove 1 --if-member", 1)
     stage.type("latchctl members size 3 && latchctl members", says="Voters: 1. The cluster wants 3.")
     stage.type(f"{DOCTOR} | grep 'has one voter'")
+
+
+@row("latchctl members ok-to-stop, latchctl members wait", "the named node may stop, or is back", Way.NAME)
+def question_about_no_member(stage):
+    stage.type("latchctl members wait 1", says="works as voter")
+    stage.type("latchctl members wait 9 --wait 1ms", 3)
+    stage.type("latchctl members ok-to-stop 9", 3, "Not a member")
+    stage.type("latchctl members ok-to-stop 1", 4, "outage")
+
+
+@row("latchctl members ok-to-stop, latchctl members wait, /readyz", "the next node may stop", Way.SILENT)
+def two_disks_in_turn(stage):
+    nodes = stage.use(calm_nodes(stage.programs))
+    ask = f"LATCHCTL_TLS={nodes.folder}/node-1 latchctl members"
+    first, second = nodes.follower(), nodes.await_leader()
+    stage.type(f"{ask} ok-to-stop {second} --wait 30s", says="Yes")
+    stage.type(f"{ask} ok-to-stop {first} {second}", 4)
+    nodes.kill(first)
+    stage.type(f"{ask} ok-to-stop {second}", 4, f"Node {first}: ")
+    stage.type(f"{ask} wait --wait 1ms", 4, f"Node {first}: ")
+    stage.type(f"{ask} ok-to-stop {first} --wait 30s")
+    nodes.wipe(first)
+    nodes.resume(first, flags=["--join"])
+    expect("a replacement that is ready votes", "this node votes now" in nodes.output(first))
+    nodes.kill(second)
+    nodes.wipe(second)
+    nodes.start(second, "--join")
+    stage.type(f"{ask} wait {second}", says="works as voter")
+    nodes.kill(first)
+    nodes.kill(second)
+    stage.await_status(f"{ask} ok-to-stop {first}", 2)
 
 
 @row("/livez", "the process answers", Way.SILENT)
