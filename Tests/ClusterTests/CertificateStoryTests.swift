@@ -66,7 +66,7 @@ struct CertificateStoryTests {
             }
             #expect(unready?.code == .refused)
             #expect(try await cluster.latchctl(["cert", "client", "payments"]).code == 0)
-            #expect(try await cluster.latchctl(["cert", "client", "payments"]).code == 1)
+            #expect(try await cluster.latchctl(["cert", "client", "payments"]).code == 0)
             _ = try await cluster.access("allow", "payments", "hold", "payments/*")
             _ = try await eventually("the new files in use") {
                 try? await client.nodeStatus()

@@ -79,12 +79,13 @@ struct InitTests {
             [ -z "$(ls -A)" ]
             latchctl init p a b c --host balancer
             before=$(sums ca admin node-1 node-2)
-            fails 1 'there already' latchctl init p a b c
+            fails 0 'there already' latchctl init p a b c
             fails 1 'rm -r node-3' latchctl init p a b d
             rm -r node-3
             fails 1 'that of p' latchctl init q a b d
             latchctl init p a b d > said
             grep 'latchd-bootstrap node-3 --join' said
+            fails 0 'there already' latchctl init p a b d
             [ "$before" = "$(sums ca admin node-1 node-2)" ]
             grep ' tee ' said | sh
             latchctl cert client job
@@ -93,6 +94,60 @@ struct InitTests {
             [ "$before" = "$(sums */endpoints */*.yaml)" ]
             latchctl cert check job | grep -x 'endpoints: a:7401 b:7401 d:7401'
             latchctl cert check node-3 | grep -x 'hosts: d localhost 127.0.0.1 ::1 balancer'
+            """)
+    }
+
+    @Test("a step whose result is there succeeds, and writes no file")
+    func twice() async throws {
+        try await shell(
+            """
+            state() { sums .; find . -type f | sort | xargs ls -i; }
+            twice() { latchctl "$@"; before=$(state); latchctl "$@"; [ "$before" = "$(state)" ]; }
+            for round in 1 2; do
+                twice init p a b c --host balancer --listen ::
+                echo '# edited' >> node-1/node1.yaml
+                twice cert cluster node-1/node1.yaml
+                twice cert client job
+                twice cert client far --endpoints x:1
+                twice cert rotate
+                cp far/tls.key job
+                twice cert rotate
+                latchctl cert check job
+                twice cert rotate --finish --force
+            done
+            """)
+    }
+
+    @Test(
+        "a step whose result is not there names the difference, and writes no file",
+        arguments: [
+            (":", "init p a b", "no host is named"),
+            ("rm -r node-3", "init p a b", "c:7301"),
+            (":", "init p a b c --host x", "lacks the name x"),
+            (":", "init p a b c --listen ::", "[::]:7301"),
+            (": > node-2/node2.yaml", "init p a b c", "lacks the line cluster"),
+            ("rm admin/endpoints", "init p a b c", "no file endpoints"),
+            ("rm node-2/tls.key", "init p a b c", "node-2/tls.key"),
+            ("cp other/node-2/* node-2", "init p a b c", "another CA"),
+            ("cp other/node-2/* node-2", "cert cluster node-1/node1.yaml", "another CA"),
+            ("cp job/tls.key node-2", "cert cluster node-1/node1.yaml", "is not the key"),
+            ("rm ca/ca.key", "cert cluster node-1/node1.yaml", "has no ca.key"),
+            ("cp admin/* job", "cert client job", "client/admin"),
+            ("cp admin/tls.key job", "cert client job --hold a", "is not the key"),
+            ("cp other/ca/ca.crt job", "cert client job", "cannot be used"),
+            ("rm job/tls.crt", "cert client job", "job/tls.crt"),
+            (":", "cert client job --endpoints x:1", "and not x:1"),
+            (":", "cert rotate --finish --force", "no rotation"),
+        ])
+    func differs(change: String, step: String, cause: String) async throws {
+        try await shell(
+            """
+            mkdir other; (cd other; latchctl init p a b c)
+            latchctl init p a b c; latchctl cert client job
+            \(change)
+            before=$(sums .)
+            fails 1 '\(cause)' latchctl \(step)
+            [ "$before" = "$(sums .)" ]
             """)
     }
 

@@ -93,14 +93,37 @@ struct CertCluster: AsyncParsableCommand {
         try await Cert.complaining {
             guard let cluster = lines.first else { throw TLSFailure("latchd names no cluster") }
             var issuer = try Issuer.openOrCreate(cluster: cluster)
+            var roles: [(String, PeerIdentity.Role)] = [("admin", .client("admin"))]
             for line in lines.dropFirst() {
                 let words = line.split(separator: " ").map(String.init)
+                let directory: String = "node-\(words[0])"
+                let role: PeerIdentity.Role = .node(UInt16(words[0]) ?? 0)
                 try issuer.issue(
-                    "node-\(words[0])", .node(UInt16(words[0]) ?? 0),
-                    hosts: Array(words.dropFirst()), further: furtherHosts)
+                    directory, role, hosts: Array(words.dropFirst()), further: furtherHosts)
+                roles.append((directory, role))
             }
             try issuer.issue("admin", .client("admin"))
+            try check(roles, by: issuer)
             issuer.report()
+        }
+    }
+
+    /// Throws if a directory is wrong. It only warns in a run that has made others, and where the
+    /// cluster may work all the same: a key has moved to its machine, or all are of one other CA.
+    private func check(_ roles: [(String, PeerIdentity.Role)], by issuer: Issuer) throws {
+        let authorities: [UInt64] = roles.compactMap { directory, role -> UInt64? in
+            let found: Credentials? = try? Issuer.checkFiles(in: directory)
+            return found?.identity.role == role ? found?.authority : nil
+        }
+        let fitTogether: Bool = authorities.count == roles.count && Set(authorities).count == 1
+        for (directory, role) in roles {
+            do {
+                try issuer.check(directory, role)
+            } catch {
+                let hasKey: Bool = access("\(directory)/tls.key", R_OK) == 0
+                guard issuer.hasWritten || fitTogether || !hasKey else { throw error }
+                Console.complain("latchctl: \(error)")
+            }
         }
     }
 
@@ -161,7 +184,11 @@ struct CertRotate: AsyncParsableCommand {
                     cluster.tls = "admin"
                 }
                 if !force { try await cluster.withCluster { try await issuer.askNodes(of: $0) } }
-                try issuer.finishRotation()
+                guard try issuer.finishRotation() else {
+                    Console.say("The last rotation is finished already; nothing was changed.")
+                    Console.say("A key that was stolen since it began needs a new rotation.")
+                    return
+                }
                 Console.say("Copy the directories once more: the old authority is out of them.")
                 Console.say(
                     "Old keys work until then. latchctl doctor names each node that takes them.")

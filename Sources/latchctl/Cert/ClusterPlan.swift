@@ -83,6 +83,36 @@ struct ClusterPlan {
     /// The client addresses of all nodes.
     var endpoints: [String] { nodes.map { $0.address(Self.ports.client) } }
 
+    /// Throws unless the nodes' files have the names and addresses of this plan. Other settings are
+    /// the operator's. Only the newest file knows a node that came later, so one must know all.
+    func checkFiles() throws {
+        var outdated: [TLSFailure] = []
+        for node in nodes {
+            let bytes: [UInt8] = try Credentials.Files.read(node.file)
+            let found: String = String(decoding: bytes, as: UTF8.self)
+            let wanted: String = configuration(of: node, joins: false)
+            func difference(at start: String) -> TLSFailure? {
+                let old: [String] = Self.lines(of: found, at: start)
+                let new: [String] = Self.lines(of: wanted, at: start)
+                if let line = new.first(where: { !old.contains($0) }) {
+                    return TLSFailure("\(node.file) is there already, but lacks the line \(line)")
+                }
+                guard let line = old.first(where: { !new.contains($0) }) else { return nil }
+                return TLSFailure("\(node.file) is there already, but has the line \(line)")
+            }
+            for start in ["cluster:", "node:", "  - {id: \(node.id),", "listen:"] {
+                if let failure = difference(at: start) { throw failure }
+            }
+            if let failure = difference(at: "  - {id:") { outdated.append(failure) }
+        }
+        if outdated.count == nodes.count { throw outdated[0] }
+    }
+
+    private static func lines(of text: String, at start: String) -> [String] {
+        let all: [Substring] = text.split(whereSeparator: \.isNewline)
+        return all.filter { $0.hasPrefix(start) }.map { String($0) }
+    }
+
     /// Returns the file of a node. Its paths are relative, so the directory works in any place.
     func configuration(of node: Node, joins: Bool) -> String {
         let (peer, client, status): (Int, Int, Int) = Self.ports

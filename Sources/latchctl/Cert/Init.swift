@@ -21,7 +21,7 @@ struct Init: AsyncParsableCommand {
               latchctl init payments db1 db2 db3 --host latchd.example.org
               latchctl init trial 127.0.0.1 127.0.0.1 127.0.0.1
 
-            Exit codes: 0 done, 1 something is wrong or nothing is missing, and nothing was made.
+            Exit codes: 0 done or there already, 1 something is wrong or differs, and nothing was made.
             """)
 
     /// The directories are written here, and get their places only when all are whole.
@@ -62,9 +62,10 @@ struct Init: AsyncParsableCommand {
             }
             let issuer: Issuer? = isNew ? nil : try Issuer.open(cluster: name)
             let further: [String] = try furtherHostsOfOthers(in: plan) + furtherHosts
-            guard !missing.isEmpty else {
-                throw TLSFailure(
-                    "all directories of \(name) are there already; nothing was changed")
+            if let issuer, missing.isEmpty {
+                try checkResult(of: plan, by: issuer)
+                Console.say("All directories of \(name) are there already; nothing was changed.")
+                return
             }
             try publish(missing) { try write(missing, of: plan, by: issuer, further) }.report()
             let nodes: [ClusterPlan.Node] = plan.nodes.filter { missing.contains($0.directory) }
@@ -78,6 +79,28 @@ struct Init: AsyncParsableCommand {
                 warning + starts(of: nodes, in: plan, joins: !isNew)
                 + (isNew ? firstSteps(plan) : corrections(plan))
             if !steps.isEmpty { Console.say("\n" + steps.joined(separator: "\n")) }
+        }
+    }
+
+    /// Throws unless the directories have what this command would write.
+    private func checkResult(of plan: ClusterPlan, by issuer: Issuer) throws {
+        let next: String = "node-\(plan.nodes.count + 1)"
+        guard !Issuer.exists(next) else {
+            throw TLSFailure("\(next) is there already, but no host is named for it")
+        }
+        for node in plan.nodes {
+            try issuer.check(node.directory, .node(UInt16(node.id)))
+            let known: [String] = try Issuer.hosts(of: node.directory)
+            if let host = furtherHosts.first(where: { !known.contains($0) }) {
+                throw TLSFailure(
+                    "\(node.directory) is there already, but lacks the name \(host). latchctl cert cluster --host adds it"
+                )
+            }
+        }
+        try issuer.check("admin", .client("admin"))
+        try plan.checkFiles()
+        guard try DefaultEndpoints.named(in: "admin") != nil else {
+            throw TLSFailure("admin is there already, but has no file endpoints")
         }
     }
 

@@ -12,6 +12,8 @@ struct Issuer {
     private static let key = "ca/ca.key"
     /// The certificate by which the older authority vouches for this one. There only in a rotation.
     private static let voucher = "ca/voucher.crt"
+    /// The voucher of the last rotation. It tells a repeated end from one without a beginning.
+    private static let finished: String = "ca/finished.crt"
     /// Every node has these names. Its own stand before them, and further ones behind them.
     static let localHosts: [String] = ["localhost", "127.0.0.1", "::1"]
 
@@ -65,6 +67,9 @@ struct Issuer {
 
     static func openOrCreate(cluster: String) throws -> Issuer {
         if FileManager.default.fileExists(atPath: key) { return try open(cluster: cluster) }
+        guard !exists(trusted) || !exists("admin/tls.crt") else {
+            throw TLSFailure("ca is there already, but has no ca.key. Put the key back")
+        }
         var issuer = Issuer(try Authority(cluster: cluster))
         try makeDirectory(folder)
         try issuer.save()
@@ -120,11 +125,34 @@ struct Issuer {
         try issue(name, .client(name), texts: text.map { ["\(name)/endpoints": $0] } ?? [:])
     }
 
-    /// Whether the directory `name` has the certificate of that client.
-    func hasClient(_ name: String) throws -> Bool {
-        let found: PeerIdentity? = PeerIdentity(certificate: try Self.read("\(name)/tls.crt"))
-        return isIssuer(of: name) && found?.role == .client(name)
+    /// Throws unless the directory has this authority's certificate for that role.
+    func checkCertificate(in directory: String, of role: PeerIdentity.Role) throws {
+        let found: PeerIdentity? = PeerIdentity(certificate: try Self.read("\(directory)/tls.crt"))
+        guard found?.role == role else {
+            let name: String = found?.description ?? "no node and no client"
+            throw TLSFailure("\(directory) is there already, but its tls.crt names \(name)")
+        }
+        guard isIssuer(of: directory) else {
+            throw TLSFailure("\(directory) is there already, but of another CA than the one in ca")
+        }
     }
+
+    /// Throws unless the files of the directory fit together, and are valid now.
+    @discardableResult static func checkFiles(in directory: String) throws -> Credentials {
+        do {
+            return try Credentials(Credentials.Files(directory: directory))
+        } catch {
+            throw TLSFailure("\(directory) is there already, but cannot be used: \(error)")
+        }
+    }
+
+    /// Throws unless the directory is as good as one that `issue` would make.
+    func check(_ directory: String, _ role: PeerIdentity.Role) throws {
+        try checkCertificate(in: directory, of: role)
+        try Self.checkFiles(in: directory)
+    }
+
+    var hasWritten: Bool { !made.rows.isEmpty }
 
     private func isIssuer(of directory: String) -> Bool {
         (try? authority.hasIssued(Self.read("\(directory)/tls.crt"))) == true
@@ -147,7 +175,7 @@ struct Issuer {
     }
 
     /// Begins to use a new authority, and renews all directories. During a rotation it only renews
-    /// them again, and returns false.
+    /// those that are not fresh, and returns false.
     mutating func rotate() throws -> Bool {
         let isNew = voucher.isEmpty
         if isNew {
@@ -157,10 +185,19 @@ struct Issuer {
                 certificate: new.certificate + authority.certificate, key: new.key)
             try save()
         }
-        for directory in try directories() {
+        for directory in try directories() where isNew || !isFresh(directory) {
             try write(authority.renew(Self.read("\(directory)/tls.crt")), to: directory)
         }
         return isNew
+    }
+
+    /// Whether this rotation has renewed the directory within a day. An older one is renewed again,
+    /// so a timer that never finishes its rotation still keeps the certificates valid.
+    private func isFresh(_ directory: String) -> Bool {
+        guard let found = try? Self.checkFiles(in: directory) else { return false }
+        return isIssuer(of: directory) && found.isRotating
+            && found.files.authorities == authority.certificate
+            && found.secondsLeft > Authority.life.upperBound - 86_400
     }
 
     /// - Throws: `TLSFailure` if somebody in the cluster needs the older authority, or may need it.
@@ -189,9 +226,25 @@ struct Issuer {
 
     private static let force = "(--force drops it all the same)"
 
-    /// Takes the older authority out of all directories.
-    mutating func finishRotation() throws {
-        guard !voucher.isEmpty else { throw TLSFailure("no rotation is under way") }
+    /// Throws unless a rotation has led to this authority, and has left nothing of the older one.
+    private func checkFinished() throws {
+        guard (try? authority.owns(Self.read(Self.finished))) == true,
+            try Authority.split(Self.read(Self.trusted)).count == 1
+        else { throw TLSFailure("no rotation is under way") }
+        for directory in try directories() {
+            let found: Credentials = try Self.checkFiles(in: directory)
+            guard isIssuer(of: directory), !found.trustsOldAuthority else {
+                throw TLSFailure("no rotation is under way, but \(directory) has an old CA")
+            }
+        }
+    }
+
+    /// Takes the older authority out of all directories. Returns false if it is out already.
+    mutating func finishRotation() throws -> Bool {
+        guard !voucher.isEmpty else {
+            try checkFinished()
+            return false
+        }
         for directory in try directories() {
             let certificate = try Self.read("\(directory)/tls.crt")
             guard try authority.hasIssued(certificate) else {
@@ -199,6 +252,7 @@ struct Issuer {
                     "\(directory) has an old certificate. Run latchctl cert rotate again")
             }
         }
+        try Self.write(String(decoding: voucher, as: UTF8.self), to: Self.finished)
         voucher = []
         authority = Authority(
             certificate: try Authority.split(authority.certificate)[0], key: authority.key)
@@ -207,6 +261,7 @@ struct Issuer {
             try write((certificate, Self.read("\(directory)/tls.key")), to: directory)
         }
         try save()
+        return true
     }
 
     // MARK: Files
@@ -232,7 +287,7 @@ struct Issuer {
     }
 
     private static func isOwnFile(_ name: String) -> Bool {
-        ["ca.crt", "ca.key", "voucher.crt", "tls.crt", "tls.key"].contains(name)
+        ["ca.crt", "ca.key", "voucher.crt", "finished.crt", "tls.crt", "tls.key"].contains(name)
     }
 
     /// Whether the name is taken, even by a link that leads nowhere.

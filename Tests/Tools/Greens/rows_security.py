@@ -58,6 +58,8 @@ def refused_changes(stage):
     client = f"cd {nodes.folder} && latchctl cert client report --hold report"
     stage.type(f"{client} --tls app", 1, "may lack its right")
     stage.type(client, says="In force on 1 of 1")
+    stage.type(f"{client} > said 2>&1 && ! grep 'is not new' said")
+    stage.type(f"{client} --hold other 2>&1", says="the key in report is not new")
     stage.type(f"echo 'limist: 1' >> {nodes.file(1)}")
     nodes.processes[1].send_signal(signal.SIGHUP)
     stage.await_status("latchctl status | grep 'refused its changed'", 0)
