@@ -1,5 +1,6 @@
 """Causes the trouble of each runbook, follows the page, and checks the job and the alerts."""
 import contextlib
+import dataclasses
 import doctest
 import json
 import shlex
@@ -21,6 +22,14 @@ INSTALL_RELEASED = ("dpkg -i /srv/released.deb && cp node-{n}/*.crt node-{n}/*.k
                     r"sed -Ei 's/^cluster: .*/cluster: payments/; s/^node: .*/node: {n}/; "
                     r"s/127.0.0.1:(7[345]0)([123])/10.0.0.1\2:\11/g' /etc/latchd/latchd.yaml && latchd-bootstrap")
 
+# These set nothing up. A playbook restarts a service only after a change.
+ACTIONS = ("latchctl run", "systemctl restart", "amtool alert add")
+# A copy may renew a file's time, and each backup is a new one.
+STATE = ("find /root /home /etc/latchd /etc/prometheus /etc/default /etc/systemd/system -name .ssh -prune -o "
+         r"! -name '*.latch' ! -name '*.deb' -printf '%p %u:%g %m %l\n' -type f -exec cksum {} + 2> /dev/null; "
+         "for unit in latchd prometheus prometheus-alertmanager; "
+         "do echo $unit $(systemctl show -p MainPID $unit); done")
+
 
 class Runbooks(Reader):
     def __init__(self, hosts, logs):
@@ -33,6 +42,30 @@ class Runbooks(Reader):
     def destroy(self, *numbers):
         for host in self.nodes(*numbers):
             host.destroy()
+
+    def state(self):
+        """The rules, and the files and services of all machines that run."""
+        texts = {name: host.must(STATE) for name, host in self.hosts.items() if host.process}
+        expect(f"the state lacks the CA's key: {texts['desk']}", " /root/ca/ca.key" in texts["desk"])
+        texts["rules"] = self.desk.must("latchctl access show --tls admin")
+        return {f"{name}: {line}" for name, text in texts.items() for line in text.splitlines()}
+
+    def repeat(self, steps):
+        """Takes the steps once more, as a playbook does. Each must succeed, and change nothing."""
+        before, advised = self.state(), dict(self.advised)
+        for step in steps:
+            if step.command.startswith(ACTIONS):
+                continue
+            self.take(dataclasses.replace(step, place=f"{step.place} again", shown=[pages.OMITTED]))
+            after = self.state()
+            if changed := sorted(before ^ after):
+                self.complaints.append("\n".join([f"{step.place}: the second run changed:", *changed]))
+            before = after
+        self.advised = advised
+
+    def follow_twice(self, heading, *blocks):
+        self.follow(heading, *blocks)
+        self.repeat(self.steps(heading, *blocks))
 
     def run_job(self):
         self.take(self.steps("Run a fenced job")[-1])
@@ -90,8 +123,9 @@ class Runbooks(Reader):
         self.obey("desk", "latchctl access allow", self.app.shell(other, "alice").stdout)
         self.app.must(other, "alice")
         with self.holder():
+            self.repeat([step for heading in ("Install", *counted) for step in self.steps(heading)])
             self.follow("Kill a node")
-        self.follow("Monitor with Prometheus")
+        self.follow_twice("Monitor with Prometheus")
 
     def one_node_is_down(self):
         """This alert fires with the shipped times."""
@@ -102,7 +136,7 @@ class Runbooks(Reader):
     def back_up(self):
         self.desk.must(HURRY)
         self.fires("BackupOld")
-        self.follow("Back up")
+        self.follow_twice("Back up")
 
     def two_nodes_are_down(self):
         for host in self.nodes(2, 3):
@@ -114,10 +148,10 @@ class Runbooks(Reader):
         self.app.must("cp -r ~alice/report stolen && latchctl run --tls stolen report -- true")
         self.hosts["host2"].must("echo half > /etc/latchd/tls/tls.crt")
         self.fires("CertificateUnusable")
-        self.follow("Rotate certificates", 0)
+        self.follow_twice("Rotate certificates", 0)
         # An earlier holder would delay the second step by five minutes.
         with self.holder():
-            self.follow("Rotate certificates", 1)
+            self.follow_twice("Rotate certificates", 1)
             self.app.must("cat ~alice/report/ca.crt >> stolen/ca.crt")
             until("the refusal of the old key by all nodes", PATIENCE, lambda: self.app.shell(
                 "latchctl status --tls stolen").stdout.count("from here: it refuses our certificate") == 3)
@@ -125,7 +159,10 @@ class Runbooks(Reader):
     def lose_a_disk(self):
         self.hosts["host3"].must("systemctl stop latchd && rm -r /var/lib/latchd/data && ! systemctl start latchd")
         self.fires("NodeDown", without=("NoLeader",))
-        self.follow("A node has lost its disk")
+        with self.holder():
+            self.follow("A node has lost its disk", 0)
+            expect("the first replacement votes", "learner" not in self.desk.must("latchctl members --tls admin"))
+            self.follow("A node has lost its disk", 1)
 
     def lose_a_majority(self):
         self.destroy(2, 3)
@@ -173,6 +210,8 @@ class Runbooks(Reader):
             boot(*self.nodes(4))
             self.fires("NodeDown", without=("NoLeader",))
             self.follow("Replace a node")
+            self.repeat([step for step in self.steps("Replace a node")
+                         if step.command.startswith(("latchctl init", "scp", "latchd-bootstrap"))])
 
     def restore_a_backup(self):
         hourly = "latchctl run --tls report --if-free --min-interval 1h --conflict-exit-code 0 --quiet report -- echo ran"
