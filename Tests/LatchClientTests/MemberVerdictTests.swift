@@ -88,6 +88,13 @@ struct MemberVerdictTests {
         #expect(stop([2], [nodes[1]]) == .no)
     }
 
+    @Test("disks that stand still are no loss of the majority")
+    func stall() {
+        var nodes: [NodeStatus] = cluster()
+        for place in nodes.indices { nodes[place].problems["disk"] = "hangs" }
+        #expect(stop([2], nodes) == .no)
+    }
+
     @Test("an election is no loss of the majority")
     func election() {
         #expect(stop([1], [Sample.node(2, leader: nil, links: [3])]) == .no)

@@ -106,22 +106,21 @@ extension ClusterStatus {
         return result
     }
 
-    /// Tells an election from the loss of the majority.
+    /// Tells an election or a stall from the loss of the majority.
     private var verdictWithoutLeader: Verdict {
         let answers: [NodeStatus] = nodes.compactMap(\.status)
         guard !answers.isEmpty else {
             let advice: String = "Check that they run, and that --endpoints names them."
             return Verdict(outcome: .noAnswer, lines: ["No node answered. \(advice)"])
         }
-        let canElect: Bool = answers.contains { node in
-            let able: Int = node.members.count { member in
-                member.standing == .voter && member.isLinked
-                    && answer(of: member.id)?.problems["disk"] == nil
-            }
-            return able >= node.majority
+        let isConnected: Bool = answers.contains { node in
+            node.members.count(where: { $0.standing == .voter && $0.isLinked }) >= node.majority
         }
-        if canElect, health == .noLeader {
-            return Verdict(outcome: .no, lines: ["Not now: the voters are electing a leader."])
+        if isConnected {
+            // Holders keep their latches while only the disks stand still.
+            let cause: String =
+                health == .noLeader ? "the voters are electing a leader" : "writes are stuck"
+            return Verdict(outcome: .no, lines: ["Not now: \(cause). See latchctl status."])
         }
         let asked: String = Self.names(answers.map(\.id))
         return Verdict(
