@@ -58,6 +58,9 @@ package struct NodeStatus: Sendable {
         guard own.kind == .learner, own.departure == .stays else { return false }
         if all.contains(where: { $0.kind == .voter && own.succeeds($0) }) { return true }
         let voters: Int = all.count { $0.kind == .voter && $0.departure == .stays }
+        // Three voters do not grow while one of them is down.
+        let linked: Int = all.count { $0.kind == .voter && connectedPeers.contains($0.id) }
+        if voters >= 3, voters % 2 == 1, linked <= (voters + 1) / 2 { return false }
         let learners: Int = all.count {
             $0.kind == .learner && $0.departure == .stays
                 && ($0.id == own.id || connectedPeers.contains($0.id))
