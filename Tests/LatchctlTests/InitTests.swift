@@ -115,6 +115,7 @@ struct InitTests {
                 latchctl cert check job
                 twice cert rotate --finish --force
             done
+            rm -r ca; twice cert cluster node-1/node1.yaml; [ ! -e ca ]
             """)
     }
 
@@ -131,7 +132,9 @@ struct InitTests {
             ("cp other/node-2/* node-2", "init p a b c", "another CA"),
             ("cp other/node-2/* node-2", "cert cluster node-1/node1.yaml", "another CA"),
             ("cp job/tls.key node-2", "cert cluster node-1/node1.yaml", "is not the key"),
-            ("rm ca/ca.key", "cert cluster node-1/node1.yaml", "has no ca.key"),
+            ("rm -r ca/ca.key node-2", "cert cluster node-1/node1.yaml", "has no ca.key"),
+            ("rm -r ca", "cert cluster node-1/node1.yaml --host x", "has no ca.key"),
+            (":", "cert client admin", "belongs to the administrator"),
             ("cp admin/* job", "cert client job", "client/admin"),
             ("cp admin/tls.key job", "cert client job --hold a", "is not the key"),
             ("cp other/ca/ca.crt job", "cert client job", "cannot be used"),

@@ -92,6 +92,9 @@ struct CertCluster: AsyncParsableCommand {
         let lines = try members().split(separator: "\n").map(String.init)
         try await Cert.complaining {
             guard let cluster = lines.first else { throw TLSFailure("latchd names no cluster") }
+            if !Issuer.exists("ca/ca.key"), isComplete(cluster, members: lines.dropFirst()) {
+                return Console.say("All directories are there already; nothing was changed.")
+            }
             var issuer = try Issuer.openOrCreate(cluster: cluster)
             var roles: [(String, PeerIdentity.Role)] = [("admin", .client("admin"))]
             for line in lines.dropFirst() {
@@ -105,6 +108,22 @@ struct CertCluster: AsyncParsableCommand {
             try issuer.issue("admin", .client("admin"))
             try check(roles, by: issuer)
             issuer.report()
+        }
+    }
+
+    /// Whether nothing is left to sign, so that the CA may stay in its safe place.
+    private func isComplete(_ cluster: String, members: ArraySlice<String>) -> Bool {
+        guard let admin = try? Issuer.checkFiles(in: "admin"),
+            admin.identity.cluster == cluster.lowercased()
+        else { return false }
+        return members.allSatisfy { line in
+            let words: [String] = line.split(separator: " ").map(String.init)
+            let directory: String = "node-\(words[0])"
+            let found: Credentials? = try? Issuer.checkFiles(in: directory)
+            let hosts: Set<String> = Set((try? Issuer.hosts(of: directory)) ?? [])
+            return found?.authority == admin.authority
+                && found?.identity.role == .node(UInt16(words[0]) ?? 0)
+                && hosts.isSuperset(of: words.dropFirst()) && hosts.isSuperset(of: furtherHosts)
         }
     }
 

@@ -67,6 +67,10 @@ struct CertClient: AsyncParsableCommand {
 
     /// Throws unless the directory that is there serves this command.
     private func checkDirectory(by issuer: Issuer) throws {
+        // A script that passes a client's directory on must not get this one.
+        guard name != "admin" || !rules.isEmpty else {
+            throw TLSFailure("admin is there already, and belongs to the administrator")
+        }
         try issuer.checkCertificate(in: name, of: .client(name))
         guard rules.isEmpty || Issuer.exists("\(name)/tls.key") else {
             // The key may have moved to its owner, who can still get a right.

@@ -93,7 +93,7 @@ struct Init: AsyncParsableCommand {
             let known: [String] = try Issuer.hosts(of: node.directory)
             if let host = furtherHosts.first(where: { !known.contains($0) }) {
                 throw TLSFailure(
-                    "\(node.directory) is there already, but lacks the name \(host). latchctl cert cluster --host adds it"
+                    "\(node.directory) lacks the name \(host). latchctl cert cluster --host adds it"
                 )
             }
         }

@@ -67,8 +67,8 @@ struct Issuer {
 
     static func openOrCreate(cluster: String) throws -> Issuer {
         if FileManager.default.fileExists(atPath: key) { return try open(cluster: cluster) }
-        guard !exists(trusted) || !exists("admin/tls.crt") else {
-            throw TLSFailure("ca is there already, but has no ca.key. Put the key back")
+        guard !exists("admin/tls.crt") else {
+            throw TLSFailure("admin is there already, but ca has no ca.key. Put the CA back")
         }
         var issuer = Issuer(try Authority(cluster: cluster))
         try makeDirectory(folder)
