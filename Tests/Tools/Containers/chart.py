@@ -4,8 +4,10 @@ import contextlib
 import json
 import re
 import shlex
+import socket
 import sys
 import tempfile
+import threading
 from pathlib import Path
 
 import yaml
@@ -63,7 +65,7 @@ class Stage:
     def get(self, path, group="/api/v1"):
         return self.plane.call("GET", f"{group}/namespaces/{self.namespace}/{path}")
 
-    def latchctl(self, words, pod="latchd-0"):
+    def latchctl(self, words, pod="latchd-admin-0"):
         return docker("exec", f"{NETWORK}-{pod}-latchd", "latchctl", *shlex.split(words), may_fail=True) or ""
 
     def says(self, words, *pods):
@@ -76,11 +78,23 @@ class Stage:
     def works(self, voters=3):
         """All nodes vote, and the next token is larger than all before."""
         self.wait(f"statefulset/latchd --for jsonpath={{.status.readyReplicas}}={voters}")
+        self.type("kubectl rollout status statefulset latchd-admin")
         until(f"{voters} voters", PATIENCE, lambda: ["voter"] * voters == [
             member["role"] for member in json.loads(self.latchctl("members --json") or "{}").get("members", [])])
         old, self.token = self.token, int(self.type(
-            "kubectl exec latchd-0 -- latchctl run probe --quiet -- printenv LATCHD_FENCING_TOKEN").split()[-1])
+            "kubectl exec latchd-admin-0 -- latchctl run probe --quiet -- printenv LATCHD_FENCING_TOKEN").split()[-1])
         expect(f"the token {self.token} is above {old}", self.token > old)
+
+    def refuses(self, values, cause):
+        before = self.get("statefulsets/latchd", "/apis/apps/v1")["spec"]
+        said = self.type(f"helm upgrade {CHART} --set '{values}'", fails=True)
+        expect(f"Helm says '{cause}' of {values}:\n{said}", cause in said)
+        expect("the nodes stay", before == self.get("statefulsets/latchd", "/apis/apps/v1")["spec"])
+
+    def has_rules_for(self, *names):
+        self.type("kubectl rollout status statefulset latchd-admin")
+        found = {rule["identity"] for rule in json.loads(self.latchctl("access show --json"))["rules"]}
+        expect(f"the rules are for {names}, not {found}", found == set(names))
 
     def lose(self, *pods):
         self.type("kubectl delete " + " ".join([f"pvc/data-{pod}" for pod in pods] + [f"pod/{pod}" for pod in pods]))
@@ -126,6 +140,51 @@ class Stage:
                       f"--from-file ca.crt={authority}/tls.crt")
 
 
+@contextlib.contextmanager
+def tunnel(address):
+    """Stands in for `kubectl port-forward`, and yields its port."""
+    def copy(source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
+
+    def serve():
+        with contextlib.suppress(OSError):
+            while True:
+                ends = server.accept()[0], socket.create_connection((address, 7401))
+                for pair in (ends, ends[::-1]):
+                    threading.Thread(target=copy, args=pair, daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=serve, daemon=True).start()
+        yield server.getsockname()[1]
+        server.shutdown(socket.SHUT_RDWR)
+
+
+def conventions(stage):
+    """the chart rendered as a dependency, with other names, labels and users"""
+    def render(words):
+        return {(part["kind"], part["metadata"]["name"]): part.get("spec")
+                for part in yaml.safe_load_all(stage.type(f"helm template shop {words}")) if part}
+
+    stage.type("""mkdir -p shop/charts; cp -r Config/helm/latchd shop/charts
+        echo '{apiVersion: v2, name: shop, version: 1.0.0,
+            dependencies: [{name: latchd, version: "*", condition: latchd.enabled}]}' > shop/Chart.yaml""")
+    for words, start in (("shop --set latchd.enabled=true", "shop"), ("shop --set latchd.nameOverride=a", "shop-a"),
+                         ("Config/helm/latchd --set fullnameOverride=locks,backup.claim=b,rules={a}", "locks")):
+        found = render(words)
+        expect(f"all names begin with {start}", ("Service", start) in found and all(name.startswith(start) for _, name in found))
+    found = render("Config/helm/latchd --namespace n1 --set podSecurityContext=null,podLabels.team=a,service.type=NodePort,"
+                   "securityContext.readOnlyRootFilesystem=false,tls.source=cert-manager")
+    pod = found["StatefulSet", "shop"]["template"]
+    expect("no ids", not {"runAsUser", "runAsGroup", "fsGroup"} & set(pod["spec"]["securityContext"]))
+    expect("false counts", pod["spec"]["containers"][0]["securityContext"]["readOnlyRootFilesystem"] is False)
+    expect("the label and the type", (pod["metadata"]["labels"]["team"], found["Service", "shop"]["type"]) == ("a", "NodePort"))
+    expect("the Service's names", {"shop", "shop.n1", "shop.n1.svc", "shop.n1.svc.cluster.local"}
+           <= set(found["Certificate", "shop-node-1"]["dnsNames"]))
+
+
 def first_start(stage):
     """the chart refused bad values; it started three nodes in three zones, and a client pod ran its job"""
     stage.add_values(*blocks("Install the Helm chart", "yaml"))
@@ -139,6 +198,9 @@ def first_start(stage):
     stage.show(look)
     expect("no upgrade is due", "Nothing is left to do" in stage.latchctl("upgrade"))
     expect("three zones", {stage.get(f"pods/{pod}")["spec"]["nodeName"][-1] for pod in PODS} == set("abc"))
+    expect("a node has only its own key", {(stage.folder / "node-2/tls.key").read_text().splitlines()[1]} == set(re.findall(
+        "BEGIN.*\n(.*)", stage.type("kubectl exec latchd-1 -- find / -path /proc -prune -o -path /sys -prune -o "
+                                    "! -readable -prune -o -name tls.key -exec cat {} +"))))
     expect("a client needs a certificate", "certificate" in stage.type(
         "kubectl exec latchd-0 -- env -u LATCHCTL_TLS latchctl list", fails=True))
     stage.type("kubectl label namespace latchd pod-security.kubernetes.io/enforce=restricted")
@@ -172,6 +234,68 @@ def monitor_and_back_up(stage):
     expect("metrics", "latchd_raft_leader_known 1" in stage.type(
         "curl --noproxy '*' --cacert cacert --cert cert --key key "
         f"--connect-to ::{stage.kubelet.pods['latchd-1'].address}: https://{tls['serverName']}:7501/metrics"))
+
+
+def refuse(stage):
+    """Helm refused harmful changes with their causes; a deleted pod served on while another was down"""
+    for values, cause in (("config.sessions.grace=5", "sessions.grace"), ("rules={a hodl default a}", "line 1"),
+                          ("cluster=other", "Set cluster: latchd"), ("tls.source=insecure", "refuse each other"),
+                          ("tls.source=cert-manager", "would split"), ("replicas=5", "latchd-node-4 is missing"),
+                          ("podSecurityContext.runAsUser=5", "belongs to user 7301"), ("nameOverride=b", "second, empty")):
+        stage.refuses(values, cause)
+    stage.kubelet.off = {"latchd-0"}
+    stage.wait("pod/latchd-0 --for condition=ready=false")
+    stage.refuses("config.log.level=debug", "cannot spare node 3")
+    deleted = stage.kubelet.pods["latchd-2"]
+    stage.type("kubectl delete pod latchd-2 --wait=false")
+    stage.says("until the cluster can spare it", "latchd-2")
+    stage.type("kubectl exec latchd-admin-0 -- latchctl run probe -- true")
+    stage.kubelet.off = set()
+    until("the end of the deleted pod", PATIENCE, lambda: deleted.end)
+    stage.works()
+
+
+def keep_rights_away(stage):
+    """a right came back neither with a new pod, nor with another rule, nor with a rollback"""
+    def rules(*names):
+        return "rules={" + ",".join(f"{name} hold default {name}*" for name in names) + "}"
+
+    stage.type(f"helm upgrade {CHART} --set '{rules('report', 'stolen', 'guest')}'")
+    stage.has_rules_for("report", "stolen", "guest")
+    revision = json.loads(stage.type("helm status latchd --output json"))["version"]
+    stage.latchctl("access drop stolen")
+    stage.latchctl("access allow heir hold stolen")
+    stage.type("kubectl rollout restart statefulset latchd-admin")
+    stage.has_rules_for("report", "heir", "guest")
+    stage.refuses(rules("report", "stolen"), "heir hold default stolen")
+    stage.type(f"helm upgrade {CHART} --set 'rules={{report hold default *,later hold default later}}'")
+    stage.has_rules_for("report", "later")
+    stage.type(f"helm rollback latchd {revision}")
+    stage.has_rules_for("report")
+    stage.type(f"helm upgrade {CHART}")
+    stage.has_rules_for("report", "prometheus")
+    stage.type(f"helm upgrade {CHART} --set 'skipCheck=true,{rules('report', 'stolen', 'new')}'")
+    stage.has_rules_for("report", "new")
+    stage.type(f"helm upgrade {CHART}")
+    stage.has_rules_for("report", "prometheus")
+
+
+def rotate(stage):
+    """after a rotation no node took an old key"""
+    function, begin, _, finish = blocks("Rotate certificates")
+    stage.type(f"mkdir old; cp -r admin old\n{function}{begin}")
+    with contextlib.ExitStack() as stack:
+        ports = [stack.enter_context(tunnel(stage.kubelet.pods[pod].address)) for pod in PODS]
+        finish = re.sub(r"1740(\d)", lambda at: str(ports[int(at[1])]), finish)
+        until("the end of the rotation", PATIENCE, lambda: "replaced" in stage.type(f"{function}{finish}true"))
+        # The thief trusts the new CA too.
+        stage.type("cat admin/ca.crt >> old/admin/ca.crt")
+        for port in ports:
+            ask = f"latchctl list --endpoints localhost:{port} --tls"
+            until("the end of the old key", PATIENCE, lambda ask=ask: "locked out" in stage.type(
+                f"{ask} old/admin || echo locked out"))
+            stage.type(f"{ask} admin")
+    stage.works()
 
 
 def restart_and_lose_one(stage):
@@ -216,7 +340,9 @@ def lose_two(stage):
 
 def restore(stage):
     """a backup replaced the data; a restart of all pods repeated nothing, and brought a deleted record back"""
-    stage.type("kubectl exec latchd-0 -- latchctl run forgotten -- true")
+    stage.type("kubectl exec latchd-admin-0 -- latchctl run forgotten -- true")
+    stage.type(f"sed -i 's/- prometheus observe/- grafana observe/' values.yaml; helm upgrade {CHART}")
+    stage.has_rules_for("report", "grafana")
     stop, repair, start = blocks("Restore a backup")
     stage.type(stop)
     stage.says("This pod waits", *PODS)
@@ -224,7 +350,8 @@ def restore(stage):
     stage.show(repair)
     stage.type(start)
     stage.works()
-    stage.type("kubectl exec latchd-0 -- latchctl run later -- true")
+    stage.has_rules_for("report", "grafana")
+    stage.type("kubectl exec latchd-admin-0 -- latchctl run later -- true")
     stage.type(f"kubectl delete configmap latchd-founders; kubectl delete pod {' '.join(PODS)}")
     stage.works()
     expect("the latches of the backup, and later ones", {"report", "later"} == set(
@@ -233,7 +360,7 @@ def restore(stage):
 
 
 def restore_elsewhere(stage):
-    """the backup was restored where no cluster had been, without certificates; the empty pods joined it"""
+    """the backup was restored elsewhere, without certificates; the empty pods joined it; a rule was reverted"""
     stage.move_to("elsewhere")
     values = "backup.claim=,tls.source=insecure"
     # These two never see stoppedPods.
@@ -245,6 +372,11 @@ def restore_elsewhere(stage):
     stage.kubelet.held = set()
     stage.says("joined the cluster", *PODS[1:])
     stage.works()
+    gate = blocks("Rendered files")[0].replace("--namespace latchd", f"--namespace elsewhere --set '{values},rules={{a hold default a}}'")
+    stage.type(gate)
+    stage.has_rules_for("a")
+    stage.sync(values)
+    stage.has_rules_for("report", "grafana")
 
 
 def broken_first_start(stage):
@@ -252,7 +384,7 @@ def broken_first_start(stage):
     stage.move_to("synced")
     stage.token, values = 0, "backup.claim=,tls.source=cert-manager,cluster=Payments,spread.zones=required"
     # Each pod is killed after the API server has recorded its volume, and before it has data.
-    stage.type("printf '#!/bin/sh\necho hangs; exec sleep 999\n' > hanging; chmod +x hanging")
+    stage.type("printf '#!/bin/sh\n[ $3 != --check ] || exit 0; echo hangs; exec sleep 999\n' > hanging; chmod +x hanging")
     stage.kubelet.options = {pod: [f"--volume={stage.folder}/hanging:/usr/local/bin/latchd"] for pod in PODS}
     stage.sync(values)
     stage.issue()
@@ -267,7 +399,7 @@ def broken_first_start(stage):
     stage.sync(values + ",replicas=5")
     stage.issue()
     stage.says("joined the cluster", "latchd-3", "latchd-4")
-    stage.type("kubectl rollout status statefulset latchd; kubectl exec latchd-0 -- latchctl members size 5")
+    stage.type("kubectl rollout status statefulset latchd latchd-admin; kubectl exec latchd-admin-0 -- latchctl members size 5")
     stage.works(voters=5)
 
 
@@ -281,8 +413,8 @@ def lose_all(stage):
     stage.stay_empty(*PODS)
 
 
-STEPS = (first_start, monitor_and_back_up, restart_and_lose_one, lose_two, restore, restore_elsewhere,
-         broken_first_start, lose_all)
+STEPS = (conventions, first_start, monitor_and_back_up, refuse, keep_rights_away, rotate, restart_and_lose_one, lose_two,
+         restore, restore_elsewhere, broken_first_start, lose_all)
 
 
 def play(image, tell):

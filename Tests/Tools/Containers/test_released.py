@@ -55,6 +55,10 @@ class ReleasedValues(unittest.TestCase):
         for release in RELEASES:
             self.assertEqual(breaks(release, CHART), [])
 
+    def test_the_chart_has_a_copy_of_the_alerts(self):
+        self.assertEqual([file for file in CHART.rglob("*") if file.is_symlink()], [])
+        self.assertEqual((CHART / "files/alerts.yaml").read_text(), (ROOT / "Config/monitoring/alerts.yaml").read_text())
+
     def test_only_a_change_is_a_break(self):
         for *edit, is_break in [
             ("keep: 14", "keep: 7", True), ("stoppedPods:", "stopped:", True), ('"raft"', '"timing"', True),

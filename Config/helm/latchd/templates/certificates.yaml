@@ -1,5 +1,5 @@
 {{- if eq .Values.tls.source "cert-manager" }}
-{{- $name := .Release.Name }}
+{{- $name := include "latchd.fullname" . }}
 {{- if not .Values.tls.issuerRef }}
 apiVersion: cert-manager.io/v1
 kind: Issuer
@@ -42,15 +42,16 @@ spec:
   usages: [digital signature, client auth, server auth]
   dnsNames:
     - {{ $name }}-{{ sub (base $path) 1 }}.{{ include "latchd.domain" $ }}
-    - {{ $name }}.{{ $.Release.Namespace }}.svc
-    - localhost
-    {{- range $.Values.tls.hosts }}
+    {{- $service := print $name "." $.Release.Namespace }}
+    {{- $full := print $service ".svc." ($.Values.clusterDomain | default "cluster.local") }}
+    {{- range concat (list $name $service (print $service ".svc") $full "localhost") $.Values.tls.hosts | uniq }}
     - {{ quote . }}
     {{- end }}
   {{- else }}
   usages: [digital signature, client auth]
   {{- end }}
-  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
+  {{- /* With ownKeyOnly a running node gets new certificates, but no new key. */}}
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: {{ if and $.Values.tls.ownKeyOnly (hasPrefix "node/" $path) }}Never{{ else }}Always{{ end }}}
   issuerRef: {{ $.Values.tls.issuerRef | default (dict "name" (print $name "-ca")) | toJson }}
 {{- end }}
 {{- else if or .Values.tls.issuerRef .Values.tls.clients .Values.tls.hosts }}

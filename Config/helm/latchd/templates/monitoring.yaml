@@ -1,8 +1,7 @@
 {{- if .Values.monitoring.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-{{ include "latchd.metadata" (list . "") }}
-    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+{{ include "latchd.metadata" (list . "" .Values.monitoring.labels) }}
 spec:
   selector:
     matchLabels:
@@ -12,10 +11,10 @@ spec:
       interval: {{ .Values.monitoring.interval }}
       relabelings:
         - {action: replace, targetLabel: job, replacement: latchd}
-        - {action: replace, targetLabel: cluster, replacement: {{ .Release.Namespace }}/{{ .Release.Name }}}
+        - {action: replace, targetLabel: cluster, replacement: {{ .Release.Namespace }}/{{ include "latchd.fullname" . }}}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
       {{- if ne .Values.tls.source "insecure" }}
-      {{- $secret := print .Release.Name "-client-prometheus" }}
+      {{- $secret := print (include "latchd.fullname" .) "-client-prometheus" }}
       scheme: https
       tlsConfig:
         # Prometheus dials a pod's address, which no certificate has. Every node's certificate has this name.
@@ -29,8 +28,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-{{ include "latchd.metadata" (list . "") }}
-    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+{{ include "latchd.metadata" (list . "" .Values.monitoring.labels) }}
 spec:
   {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
 {{- end }}

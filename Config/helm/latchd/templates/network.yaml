@@ -16,7 +16,14 @@ spec:
 apiVersion: v1
 kind: Service
 {{ include "latchd.metadata" (list . "") }}
+  {{- with (.Values.service).annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- with (.Values.service).type }}
+  type: {{ . }}
+  {{- end }}
   selector:
     {{- include "latchd.labels" . | nindent 4 }}
   ports:
