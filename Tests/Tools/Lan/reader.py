@@ -9,7 +9,7 @@ from harness import PATIENCE, ROOT, expect
 
 PAGES = ("GettingStarted.md", "Runbooks.md")
 # A reader looks again until the cluster has settled. The page says to repeat the last one. All others get one try.
-REPEATED = re.compile(r"latchctl (status|members|upgrade --tls)|promtool query|amtool|latchctl cert rotate --finish")
+REPEATED = re.compile(r"latchctl (status|members(?! ok-to-stop| wait)|upgrade --tls)|promtool query|amtool|latchctl cert rotate --finish")
 
 
 class Reader:

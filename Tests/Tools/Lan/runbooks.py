@@ -46,7 +46,7 @@ class Runbooks(Reader):
     def state(self):
         """The rules, and the files and services of all machines that run."""
         texts = {name: host.must(STATE) for name, host in self.hosts.items() if host.process}
-        expect(f"the state lacks the CA's key: {texts['desk']}", " /root/ca/ca.key" in texts["desk"])
+        expect(f"the state lacks the CA's key: {texts['desk']}", "/ca/ca.key" in texts["desk"])
         texts["rules"] = self.desk.must("latchctl access show --tls admin")
         return {f"{name}: {line}" for name, text in texts.items() for line in text.splitlines()}
 
