@@ -44,7 +44,8 @@ def nginx(machine: Machine, nodes: Servers) -> None:
         daemon off; master_process off; user root; pid nginx.pid; error_log stderr;
         events {{ worker_connections 768; }}
         http {{
-            access_log off; {folders}
+            log_format calls '$msec $connection $uri $status $upstream_addr $upstream_connect_time $request_time';
+            access_log {nodes.folder}/nginx-calls.log calls; {folders}
             upstream nodes {{ {servers} }}
             server {{
                 listen {machine.address}:{CLIENT_PORT} ssl http2;
@@ -60,9 +61,12 @@ def nginx(machine: Machine, nodes: Servers) -> None:
 
 
 def serve(machine: Machine, nodes: Servers, *command: str) -> None:
+    # A balancer has one thread for all handshakes. At the weight of one thread, it mostly waits for a core after a fault.
+    # Without privileges, `nice` only warns.
+    weighed = ["nice", "-n", "-10", *command]
     with open(f"{nodes.folder}/{command[0]}.log", "ab") as log:
         process = nodes.clients[machine.address] = subprocess.Popen(
-            [*machine.enter, *command], cwd=machine.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            [*machine.enter, *weighed], cwd=machine.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def listens() -> bool:
         expect(f"{command[0]} runs, but it ended with {process.poll()}", process.poll() is None)
