@@ -18,6 +18,8 @@ from stage import RENEWAL, Stage
 PERIODS = 6
 # The clients that arrive in one period. The next ones wait until these hold.
 ARRIVALS = 100
+# Java compares its endpoints after so many seconds. A client that has changed its node at the start dials once more then.
+COMPARISON = 25
 # More clients would wait for each other in one interpreter of Python.
 IN_A_PROCESS = 50
 # The shares of the crowd. One core stands for a thousand machines, and Go needs the least of it for a connection.
@@ -121,8 +123,8 @@ def play(options, way):
         holders = [Job(programs[number % len(programs)], "holder") for number in range(options.crowd)]
         for first in range(0, len(holders), ARRIVALS):
             start(stage, holders[first:first + ARRIVALS], period)
-        # Each client renews before the count begins.
-        time.sleep(2 * period)
+        # Each client has renewed, and has all its connections, before the count begins.
+        time.sleep(max(2 * period, COMPARISON + period))
         expect_health(stage, holders)
         stage.begin("all hold")
         links_lost = stage.total(stage.nodes.ids, "latchd_peer_links_lost_total")
