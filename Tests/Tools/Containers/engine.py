@@ -1,9 +1,11 @@
 """A container engine for the tests of this folder: the running one, or else a temporary podman."""
-import os, resource, subprocess, sys, tempfile, time
+import hashlib, os, re, resource, subprocess, sys, tempfile, time
+from pathlib import Path
 
 from harness import until
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
+DOCKERFILE = Path(ROOT, "Dockerfile").read_text()
 HELPERS = "/usr/lib/podman"
 # A bridge takes the lowest MAC address of its ports, unless it has one of its own. Debian 12's netavark gives it none.
 # So a new container can cut the others off from their name server, until their ARP entries expire.
@@ -86,6 +88,8 @@ default_ulimits = ["nofile={limit}:{limit}", "nproc=4096:4096"]
 [engine]
 cgroup_manager = "{'systemd' if has_systemd else 'cgroupfs'}"
 runtime = "runc"
+# The default locks are shared with every other podman of the machine.
+lock_type = "file"
 tmp_dir = "{self.folder}/state"
 helper_binaries_dir = ["{self.folder}", "{HELPERS}", "/usr/libexec/podman"]
 [network]
@@ -100,7 +104,7 @@ graphroot = "{self.folder}/images"
 runroot = "{self.folder}/run"
 """)
         os.environ.update(
-            DOCKER="podman", CONTAINERS_CONF=f"{self.folder}/containers.conf",
+            DOCKER="podman", GOGC="400", CONTAINERS_CONF=f"{self.folder}/containers.conf",
             CONTAINERS_STORAGE_CONF=f"{self.folder}/storage.conf", DOCKER_HOST=f"unix://{self.folder}/socket")
         with open(f"{self.folder}/service.log", "w") as log:
             self.service = subprocess.Popen(
@@ -122,32 +126,54 @@ runroot = "{self.folder}/run"
         Where the images that it is made of cannot be had, the last stage alone is built: with programs that
         are built outside, on a Debian that debootstrap puts together.
         """
-        with open(f"{ROOT}/Dockerfile") as file:
-            text = file.read()
-        start = text.rindex("\nFROM ") + 1
-        swift, debian = text[text.index("\nFROM "):].split()[1], text[start:].split()[1]
-        self.images.append("latchd-check")
+        swift, debian = re.findall(r"(?m)^FROM (\S+)", DOCKERFILE)
         if self.has(swift) and self.has(debian):
             print("image: built as the Dockerfile says")
+            self.images.append("latchd-check")
             docker("build", "--tag", "latchd-check", ".")
             return "latchd-check"
-        if not self.has(debian):
-            print(f"{debian} cannot be pulled: debootstrap makes one")
-            suite = debian.split(":")[1].removesuffix("-slim")
-            run("debootstrap", "--variant=minbase", suite, f"{self.folder}/debian")
-            run("tar", "-C", f"{self.folder}/debian", "-cf", f"{self.folder}/debian.tar", ".")
-            docker("import", f"{self.folder}/debian.tar", debian)
-            self.images.append(debian)
         print(f"{swift} cannot be pulled: the programs are built outside, the last stage of the Dockerfile inside")
         release = ("swift", "build", "-c", "release", "--static-swift-stdlib")
         for program in ("latchd", "latchctl"):
             run(*release, "--product", program)
         built = run(*release, "--show-bin-path").splitlines()[-1]
-        context = f"{self.folder}/context"
-        os.makedirs(f"{context}/out")
-        run("Packaging/build-static", built, f"{context}/out")
+        run("Packaging/build-static", built, f"{self.folder}/static")
+        return self.pack(f"{self.folder}/static/bin", "latchd-check")
+
+    def pack(self, programs, name):
+        """Builds the last stage of the Dockerfile with the programs of a folder, and returns the name."""
+        system, rest = DOCKERFILE[DOCKERFILE.rindex("\nFROM ") + 1:].split("COPY --from=build /out/")
+        context, base = f"{self.folder}/{name}", self.base(system)
+        run("install", "-D", "--strip", "-t", f"{context}/out/bin", f"{programs}/latchd", f"{programs}/latchctl")
         run("cp", "-r", "--parents", "Config/docker", context)
-        with open(f"{context}/Dockerfile", "w") as file:
-            file.write(text[start:].replace("COPY --from=build /out/", "COPY out/"))
-        docker("build", "--network", "host", "--tag", "latchd-check", context)
-        return "latchd-check"
+        # A latchd that is not static finds its other libraries in the image.
+        for library in re.findall(r"/\S+/libsqlite3\S+", run("ldd", f"{programs}/latchd", may_fail=True) or ""):
+            run("cp", library, context)
+            rest += f"COPY {os.path.basename(library)} /usr/lib/\n"
+        Path(context, "Dockerfile").write_text(f"FROM {base}\nCOPY out/{rest}")
+        self.images.append(name)
+        docker("build", "--tag", name, context, BUILDAH_LAYERS="false")
+        return name
+
+    def base(self, steps):
+        """Returns the image of these steps. It is kept in .build-containers, so the next run needs no network."""
+        name = f"localhost/latchd-check-base:{hashlib.sha256(steps.encode()).hexdigest()[:12]}"
+        kept, debian = Path(ROOT, ".build-containers", f"{name[-12:]}.tar"), steps.split()[1]
+        if name in self.images:
+            return name
+        if kept.exists():
+            docker("load", "--input", str(kept))
+        else:
+            if not self.has(debian):
+                print(f"{debian} cannot be pulled: debootstrap makes one")
+                suite = debian.split(":")[1].removesuffix("-slim")
+                run("debootstrap", "--variant=minbase", suite, f"{self.folder}/debian")
+                run("tar", "-C", f"{self.folder}/debian", "--exclude=*.deb", "-cf", f"{self.folder}/debian.tar", ".")
+                docker("import", f"{self.folder}/debian.tar", debian)
+                self.images.append(debian)
+            docker("build", "--network", "host", "--tag", name, "-", text=steps)
+            kept.parent.mkdir(exist_ok=True)
+            docker("save", "--output", f"{kept}.{os.getpid()}", name)
+            os.rename(f"{kept}.{os.getpid()}", kept)
+        self.images.append(name)
+        return name
