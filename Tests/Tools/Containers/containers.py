@@ -2,14 +2,15 @@
 """Runs the image, docker-compose.yml and the Helm chart, and breaks what they rely on (`make containers`).
 
 LATCHD_IMAGE=… uses an image that is there already. Everything that this starts is ended and removed, also
-after Ctrl-C; the ports and volumes of `make up` must be free.
+after Ctrl-C; the ports and volumes of `make up` must be free. Only the base image stays, in .build-containers.
 """
-import json, os, re, signal, sys, tempfile, time
+import argparse, json, os, re, signal, sys, tempfile, time
 
 from harness import expect, get, until
 from engine import ROOT, Engine, docker, log, run
-import chart, page, pods
+import chart, days, page, pods
 
+PARTS = ("compose", "manifest", "chart", "days")
 NODES = ("node1", "node2", "node3")
 VOLUMES = [f"latchd-{name}" for name in ("authority", "certificates", *NODES)]
 INSIDE = ",".join(f"{node}:7401" for node in NODES)
@@ -78,7 +79,7 @@ class Holder:
         return int(([0] + re.findall(r"HOLDING token (\d+)", said))[-1])
 
 
-def main(image):
+def break_compose(image):
     os.environ["LATCHD_IMAGE"] = image
     print(run("make", "up"))
     tell("`make up` started three nodes, and all are ready")
@@ -151,10 +152,6 @@ def main(image):
     tell("a cluster without certificates got some, and all nodes are ready again")
     repair(again)
     tell("the manual's commands recovered the cluster from one node, and restored a backup; the tokens grew")
-    clean_up()
-    pods.play(image, tell)
-    pods.clean_up()
-    chart.play(image, tell)
 
 
 def repair(token):
@@ -179,22 +176,59 @@ def clean_up():
     compose("down", "--volumes", may_fail=True)
 
 
+def play_compose(image):
+    taken = set(VOLUMES) & set(docker("volume", "ls", "--quiet").split())
+    if taken:
+        sys.exit(f"There is a cluster of `make up` already ({', '.join(sorted(taken))}), whose data would be lost. "
+                 f"First: make down && docker volume rm {' '.join(VOLUMES)}")
+    try:
+        break_compose(image)
+    except BaseException:
+        print(compose("logs", "--tail=20", may_fail=True), file=sys.stderr)
+        raise
+    finally:
+        clean_up()
+
+
+def play_manifest(image):
+    try:
+        pods.play(image, tell)
+    except BaseException:
+        print(pods.logs(), file=sys.stderr)
+        raise
+    finally:
+        pods.clean_up()
+
+
+def parse():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
+    parser.add_argument("--bin", type=os.path.abspath, help="a folder with latchd and latchctl, in place of a build")
+    parser.add_argument("--seeds", nargs="+", type=int, default=range(1, 11), help="one for each day; default: 1 to 10")
+    parser.add_argument("--changes", type=int, default=10, help="in each day; default: 10")
+    parser.add_argument("--at-once", type=int, default=5, help="so many days run side by side; default: 5")
+    parser.add_argument("--released", action="store_true", help="the days stay on release 0.4, with which they fail")
+    options = parser.parse_args()
+    if min(options.changes, options.at_once, *options.seeds) < 1:
+        parser.error("--seeds, --changes and --at-once take numbers from 1")
+    return options
+
+
 if __name__ == "__main__":
+    options = parse()
     sys.stdout.reconfigure(line_buffering=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     os.environ["COMPOSE_PROJECT_NAME"] = "latchd-check"
     with Engine() as engine:
-        taken = set(VOLUMES) & set(docker("volume", "ls", "--quiet").split())
-        if taken:
-            sys.exit(f"There is a cluster of `make up` already ({', '.join(sorted(taken))}), whose data would be lost. "
-                     f"First: make down && docker volume rm {' '.join(VOLUMES)}")
-        try:
-            engine.images.append("latchd-check-next")
-            main(os.environ.get("LATCHD_IMAGE") or engine.build())
-        except BaseException:
-            print(compose("logs", "--tail=20", may_fail=True), pods.logs(), file=sys.stderr)
-            raise
-        finally:
-            clean_up()
-            pods.clean_up()
+        engine.images.append("latchd-check-next")
+        image = engine.pack(options.bin, "latchd-check") if options.bin else os.environ.get("LATCHD_IMAGE")
+        image = image or engine.build()
+        if "compose" in options.parts:
+            play_compose(image)
+        if "manifest" in options.parts:
+            play_manifest(image)
+        if "chart" in options.parts:
+            chart.play(image, tell)
+        if "days" in options.parts:
+            days.play(engine, image, options, tell)
     tell("all is well, and nothing is left")
