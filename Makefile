@@ -161,9 +161,10 @@ up: ## Start three nodes in containers, or upgrade them one after the other
 down: ## Stop the containers; their data stays in volumes
 	@.ci/compose down
 
-containers: ## Run the image, docker-compose.yml and the Helm chart, and break what they rely on (needs root)
+containers: ## Run the image, docker-compose.yml and the Helm chart, and break what they rely on (needs root); SEED=7 plays one day
 	@.ci/setup containers
-	@[ "$$(id -u)" -eq 0 ] || sudo="sudo -E"; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/Tools/Containers/containers.py
+	@[ "$$(id -u)" -eq 0 ] || sudo="sudo -E"; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/Tools/Containers/containers.py \
+		$(if $(SEED),--parts days --seeds $(SEED))
 
 service: package ## Install the package under a real systemd, and try every service (needs root)
 	@.ci/setup service

@@ -171,7 +171,8 @@ class Day:
             for name in candidates:
                 if name in working and len(working) - 1 > self.voters // 2:
                     self.kubelet.off.add(name)
-                    self.until(f"the end of {name}", lambda name=name: name not in self.running())
+                    self.until(f"the end of {name}", lambda name=name: not (
+                        name in self.running() or is_ready(self.pods()[name])))
                     return name
             return None
         finally:
