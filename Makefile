@@ -171,4 +171,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-api .build-lint-conda .build-lint .build-go .build-java .build-jdks Clients/java/target
+	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-api .build-lint-conda .build-lint .build-go .build-java .build-jdks .build-containers Clients/java/target
