@@ -127,9 +127,12 @@ extension Simulation {
         guard let entry = found, let raft = leader.node?.raft else {
             return try expectRule(false, "\(leader.id) has no entry for \(promised)")
         }
+        // An entry that went into a snapshot during the forecast is committed, and needs no memory.
+        let isKnown: Bool =
+            entry.position.index < raft.log.firstIndex
+            || hasMajority(leader, raft) { promises.heard[$0] ?? .zero >= entry.position }
         try expectRule(
-            raft.configuration.level >= Self.promiseLevel
-                && hasMajority(leader, raft) { promises.heard[$0] ?? .zero >= entry.position },
+            raft.configuration.level >= Self.promiseLevel && isKnown,
             "\(leader.id) promises \(entry.position), which no majority would remember")
         mark(.promisedToFollower)
         for (lease, isPromised) in zip(entry.leases, promised.isPromised) where isPromised {
