@@ -249,13 +249,17 @@ public final class LeaderLatch implements Closeable {
         return all;
     }
 
-    private void run() throws InterruptedException {
+    private void run() {
         try {
             Threads.outlastFullHeap(this::serveTerms);
-        } catch (RuntimeException | Error failure) {
+        } catch (InterruptedException | RuntimeException | Error failure) {
             synchronized (monitor) {
                 boolean isNews = end == null && !client.threads.isClosed();
                 end = failure instanceof RuntimeException known ? known : new IllegalStateException(failure);
+                if (grant != null) {
+                    // The work may still run, so the latch passes on only after a TTL.
+                    grant.place.lose("failed", "the thread of the election has failed");
+                }
                 if (isNews) {
                     client.threads.warn("the election for " + request + " has ended: " + failure.getMessage());
                 }
@@ -286,7 +290,9 @@ public final class LeaderLatch implements Closeable {
             try {
                 lead(won);
             } finally {
-                won.abandon();
+                if (grant == null) {
+                    won.abandon();
+                }
             }
             return won.place.rejoinAfter();
         } catch (LatchException failure) {

@@ -32,6 +32,7 @@ final class Threads {
     static {
         // The first use of a class needs memory, which outlastFullHeap does not have.
         LockSupport.parkNanos(0);
+        isFullHeap(new Error());
     }
 
     private ThreadPoolExecutor pool(int core, int most, BlockingQueue<Runnable> queue) {
@@ -91,10 +92,18 @@ final class Threads {
             try {
                 task.run();
                 return;
-            } catch (OutOfMemoryError full) {
+            } catch (RuntimeException | Error failure) {
+                if (!isFullHeap(failure)) {
+                    throw failure;
+                }
                 LockSupport.parkNanos(50_000_000);
             }
         }
+    }
+
+    /** The JVM wraps the error in some places, such as the first use of a lambda. */
+    private static boolean isFullHeap(Throwable failure) {
+        return failure != null && (failure instanceof OutOfMemoryError || isFullHeap(failure.getCause()));
     }
 
     /** Returns false as soon as the client is closed. */

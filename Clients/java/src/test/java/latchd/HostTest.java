@@ -120,6 +120,42 @@ class HostTest extends Fixture {
         runToItsEnd(GreedyJob.class);
     }
 
+    @Test
+    void aFullHeapIsOutlastedAlsoIfTheJvmWrapsItsError() throws Exception {
+        AtomicBoolean isFull = new AtomicBoolean(true);
+        Threads.outlastFullHeap(() -> {
+            if (isFull.getAndSet(false)) {
+                throw new InternalError(new OutOfMemoryError());
+            }
+        });
+        assertThrows(InternalError.class, () -> Threads.outlastFullHeap(() -> {
+            throw new InternalError();
+        }));
+    }
+
+    @Test
+    void anElectionWhoseThreadFailsReleasesNoRunningWork() throws Exception {
+        CompletableFuture<Thread> first = new CompletableFuture<>();
+        ThreadFactory usual = client.threads.tasks.getThreadFactory();
+        Thread caller = Thread.currentThread();
+        client.threads.tasks.setThreadFactory(work -> {
+            Thread thread = usual.newThread(work);
+            if (Thread.currentThread() == caller) {
+                first.complete(thread);
+            }
+            return thread;
+        });
+        try (LeaderLatch election = new LeaderLatch(client, name, LONG)) {
+            election.start();
+            election.runAsLeader(grant -> {
+                first.get().interrupt();
+                loses(grant, "failed");
+                assertEquals(LeaderLatch.State.CLOSED, election.getState());
+                assertEquals(List.of("me"), rival.get(name).participants());
+            });
+        }
+    }
+
     static final class GreedyJob {
         private static Object[] rows;
 
