@@ -135,8 +135,10 @@ package struct LatchMachine: Sendable {
             return openSession(name, timeoutMilliseconds: timeout, &step)
         case .renew(let renewals):
             return .renewed(renewals.map { renew($0, &step) })
-        case .closeSession(let name, let session):
-            if state.session(session, of: name) != nil { endSessions([session], .closed, &step) }
+        case .closeSession(let name, let session, let isCrash):
+            if state.session(session, of: name) != nil {
+                endSessions([session], isCrash ? .expired : .closed, isCrash: isCrash, &step)
+            }
             return .closed
         case .delete(let names, let evenIfHeld):
             if step.isPortioned,

@@ -22,6 +22,7 @@ struct JobPicture: Codable, Sendable {
     var holderCount: Int
     var lastSuccess: UInt64?
     var lastExitStatus: UInt8?
+    var lastCrashed: Bool?
     var pause: PausePicture?
     var violations: [Violation]
 
@@ -38,6 +39,7 @@ struct JobPicture: Codable, Sendable {
         holderCount = view.latch?.holderCount ?? 0
         lastSuccess = view.job.lastSuccess?.wallMilliseconds
         lastExitStatus = view.job.lastExitStatus
+        lastCrashed = view.isLastTermCrashed ? true : nil
         pause = view.job.pause.map(PausePicture.init)
         violations = state.violations(of: view).map {
             Violation(kind: $0.kind.rawValue, text: $0.description)

@@ -58,6 +58,7 @@ struct LatchDetail: Codable, Sendable {
         /// True if its group never had all its latches, else nil.
         var incomplete: Bool?
         var abandoned: Bool?
+        var crashed: Bool?
     }
 
     struct Request: Codable, Sendable {
@@ -209,6 +210,7 @@ extension LatchDetail.Term {
         if record.drain?.isPreemption == true { preempted = true }
         if record.isIncomplete { incomplete = true }
         if record.isAbandoned { abandoned = true }
+        if record.isCrashed { crashed = true }
         guard !record.drains.isEmpty else { return }
         drains = record.drains.map {
             LatchDetail.Request(

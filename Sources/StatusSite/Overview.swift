@@ -147,14 +147,15 @@ extension Overview.Event {
 
     init(_ change: TermMeter.Change) {
         let (record, edge) = (change.term, change.term.edge)
+        let ending: String = record.isByCrash ? "crashed" : edge.cause.ending
         key = "l\(change.number)"
         time = edge.wallTimeMilliseconds
         kind = "latch"
         text =
             record.isEnd
-            ? "no longer holds: it \(edge.cause.ending)"
+            ? "no longer holds: it \(ending)"
             : edge.cause == .joined
-                ? "holds: nobody held it" : "holds: the previous holder \(edge.cause.ending)"
+                ? "holds: nobody held it" : "holds: the previous holder \(ending)"
         namespace = record.name.namespace
         name = record.name.name
         participant = record.holder

@@ -355,6 +355,10 @@ struct ReleasedDataTests {
                 cluster, from: "8c1ef503/data-10", index: 528, digest: "03d9283f")
             #expect(try await client.nodeStatus().level == 4)
             if finishesUpgrade { try await Tool(cluster).expect("upgrade --finish") }
+            let ticket: String = try await NodeConnection.with(endpoint: cluster.endpoints[0]) {
+                try await $0.latchV1.grantLease(.with { $0.ttlMs = 600_000 }).ticket
+            }
+            #expect(ticket.isEmpty != finishesUpgrade)
             for part in ["early", "late"] {
                 try await expectJobs(client, part)
                 try await expectPastDrains(client, part)

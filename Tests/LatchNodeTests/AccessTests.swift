@@ -445,7 +445,8 @@ struct AccessTests {
         }
         let release = Command.release(ParticipantKey(lease: lease, requestID: 1))
         let other = Acquisition(.other, lease: lease, requestID: 2, participant: "p")
-        for command in [release, .revokeLease(lease), .acquire(other)] {
+        let crash = Command.revokeLease(lease, isCrash: true)
+        for command in [release, .revokeLease(lease), crash, .acquire(other)] {
             #expect(isDenied(billing, command))
         }
         for _ in 0..<2 { #expect(!isDenied(payments, release)) }

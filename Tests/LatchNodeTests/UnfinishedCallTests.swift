@@ -41,6 +41,15 @@ struct UnfinishedCallTests {
         return sink
     }
 
+    @Test("a crash in portions counts each acquisition once as expired")
+    func crash() {
+        for _ in 0..<2 {
+            #expect(stage.apply(.revokeLease(lease, isCrash: true)) == .closed)
+            #expect(stage.node.machine.holderCount == 0)
+            #expect(stage.node.meters.expiries == Self.latches)
+        }
+    }
+
     @Test("a revocation and its repetition are answered when the last latch is free")
     func answer() {
         let first = revoke()

@@ -141,6 +141,23 @@ struct SiteJobTests {
         await node.stop()
     }
 
+    @Test("the page names a crash, and the metrics count it as an expiry")
+    func crash() async throws {
+        let node = try await RealNode.atNewestLevel()
+        let dead = try await node.lease(600_000, of: "alice")
+        await node.order("pay", soon)
+        await node.acquire("pay", dead, 1, as: "dead")
+        await node.acquire("pay", try await node.lease(600_000, of: "bob"), 1, as: "next")
+        _ = await node.apply(.revokeLease(dead, isCrash: true))
+        _ = try await node.overview { $0.events.contains { $0.text.hasSuffix("holder crashed") } }
+        _ = try await node.scrape(with: "\nlatchd_sessions_expired_total 1\n")
+        _ = try await node.scrape(with: #"latchd_terms_total{cause="expired"} 1"#)
+        let lanes = try await node.lanes("")
+        #expect(lanes.incidents.map(\.term.crashed) == [true])
+        #expect(lanes.lanes.first?.job?.lastCrashed == true)
+        await node.stop()
+    }
+
     @Test("a violated latch has the first lane however old it is, and its job names the holder")
     func firstLane() async throws {
         let node = try await RealNode.atNewestLevel()

@@ -1260,6 +1260,12 @@ package nonisolated struct Latchd_V1_Job: @unchecked Sendable {
     set {_uniqueStorage()._unused = newValue}
   }
 
+  /// Whether the last term that ended is `crashed`.
+  package var lastCrashed: Bool {
+    get {_storage._lastCrashed}
+    set {_uniqueStorage()._lastCrashed = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2916,7 +2922,7 @@ nonisolated extension Latchd_V1_ListJobsResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Job"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}expectation\0\u{1}pause\0\u{1}holders\0\u{1}waiters\0\u{3}held_since_ms\0\u{3}last_success_ms\0\u{3}last_exit_status\0\u{1}violations\0\u{1}unused\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}expectation\0\u{1}pause\0\u{1}holders\0\u{1}waiters\0\u{3}held_since_ms\0\u{3}last_success_ms\0\u{3}last_exit_status\0\u{1}violations\0\u{1}unused\0\u{3}last_crashed\0")
 
   fileprivate class _StorageClass {
     var _latch: Latchd_V1_LatchName? = nil
@@ -2929,6 +2935,7 @@ nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._Messa
     var _lastExitStatus: UInt32? = nil
     var _violations: [Latchd_V1_Violation] = []
     var _unused: Bool = false
+    var _lastCrashed: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -2949,6 +2956,7 @@ nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._Messa
       _lastExitStatus = source._lastExitStatus
       _violations = source._violations
       _unused = source._unused
+      _lastCrashed = source._lastCrashed
     }
   }
 
@@ -2977,6 +2985,7 @@ nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._Messa
         case 8: try { try decoder.decodeSingularUInt32Field(value: &_storage._lastExitStatus) }()
         case 9: try { try decoder.decodeRepeatedMessageField(value: &_storage._violations) }()
         case 10: try { try decoder.decodeSingularBoolField(value: &_storage._unused) }()
+        case 11: try { try decoder.decodeSingularBoolField(value: &_storage._lastCrashed) }()
         default: break
         }
       }
@@ -3019,6 +3028,9 @@ nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._Messa
       if _storage._unused != false {
         try visitor.visitSingularBoolField(value: _storage._unused, fieldNumber: 10)
       }
+      if _storage._lastCrashed != false {
+        try visitor.visitSingularBoolField(value: _storage._lastCrashed, fieldNumber: 11)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3038,6 +3050,7 @@ nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._Messa
         if _storage._lastExitStatus != rhs_storage._lastExitStatus {return false}
         if _storage._violations != rhs_storage._violations {return false}
         if _storage._unused != rhs_storage._unused {return false}
+        if _storage._lastCrashed != rhs_storage._lastCrashed {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -369,7 +369,7 @@ package nonisolated enum Latchd_V1_Cause: SwiftProtobuf.Enum, Swift.CaseIterable
   /// The holder's session was closed, it called Release, or its lease was revoked.
   case closed // = 3
 
-  /// The holder's session or lease expired.
+  /// The holder's session or lease expired. See also Term.crashed.
   case expired // = 4
 
   /// An operator took the holder out of the latch.
@@ -585,6 +585,10 @@ package nonisolated struct Latchd_V1_GrantLeaseResponse: Sendable {
   /// See SessionLife.
   package var validForMs: UInt64 = 0
 
+  /// Names this lease in this cluster, for `crash_ticket`. It is opaque and no secret: at most 100 characters of
+  /// [0-9a-z.-]. Empty before cluster version 5.
+  package var ticket: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -596,6 +600,10 @@ package nonisolated struct Latchd_V1_RevokeLeaseRequest: Sendable {
   // methods supported on all messages.
 
   package var leaseID: UInt64 = 0
+
+  /// Instead of `lease_id`: the `ticket` of a lease whose process has ended for certain. Any other cluster refuses it
+  /// with FAILED_PRECONDITION. See Term.crashed.
+  package var crashTicket: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2069,6 +2077,12 @@ package nonisolated struct Latchd_V1_Term: @unchecked Sendable {
     set {_uniqueStorage()._abandoned = newValue}
   }
 
+  /// Whether a `crash_ticket` made its lease expire early. The cause is EXPIRED, and a gap counts from this end.
+  package var crashed: Bool {
+    get {_storage._crashed}
+    set {_uniqueStorage()._crashed = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2553,7 +2567,7 @@ nonisolated extension Latchd_V1_GrantLeaseRequest: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Latchd_V1_GrantLeaseResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".GrantLeaseResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}valid_for_ms\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}valid_for_ms\0\u{1}ticket\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2563,6 +2577,7 @@ nonisolated extension Latchd_V1_GrantLeaseResponse: SwiftProtobuf.Message, Swift
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.validForMs) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.ticket) }()
       default: break
       }
     }
@@ -2575,12 +2590,16 @@ nonisolated extension Latchd_V1_GrantLeaseResponse: SwiftProtobuf.Message, Swift
     if self.validForMs != 0 {
       try visitor.visitSingularUInt64Field(value: self.validForMs, fieldNumber: 2)
     }
+    if !self.ticket.isEmpty {
+      try visitor.visitSingularStringField(value: self.ticket, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_GrantLeaseResponse, rhs: Latchd_V1_GrantLeaseResponse) -> Bool {
     if lhs.leaseID != rhs.leaseID {return false}
     if lhs.validForMs != rhs.validForMs {return false}
+    if lhs.ticket != rhs.ticket {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2588,7 +2607,7 @@ nonisolated extension Latchd_V1_GrantLeaseResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Latchd_V1_RevokeLeaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RevokeLeaseRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}crash_ticket\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2597,6 +2616,7 @@ nonisolated extension Latchd_V1_RevokeLeaseRequest: SwiftProtobuf.Message, Swift
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.crashTicket) }()
       default: break
       }
     }
@@ -2606,11 +2626,15 @@ nonisolated extension Latchd_V1_RevokeLeaseRequest: SwiftProtobuf.Message, Swift
     if self.leaseID != 0 {
       try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
     }
+    if !self.crashTicket.isEmpty {
+      try visitor.visitSingularStringField(value: self.crashTicket, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_RevokeLeaseRequest, rhs: Latchd_V1_RevokeLeaseRequest) -> Bool {
     if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.crashTicket != rhs.crashTicket {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5087,7 +5111,7 @@ nonisolated extension Latchd_V1_PauseChange: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Term"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0\u{1}shared\0\u{3}drain_end\0\u{1}preempted\0\u{1}drains\0\u{1}incomplete\0\u{1}abandoned\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0\u{1}shared\0\u{3}drain_end\0\u{1}preempted\0\u{1}drains\0\u{1}incomplete\0\u{1}abandoned\0\u{1}crashed\0")
 
   fileprivate class _StorageClass {
     var _term: UInt64 = 0
@@ -5108,6 +5132,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
     var _drains: [Latchd_V1_DrainRecord] = []
     var _incomplete: Bool = false
     var _abandoned: Bool = false
+    var _crashed: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5136,6 +5161,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       _drains = source._drains
       _incomplete = source._incomplete
       _abandoned = source._abandoned
+      _crashed = source._crashed
     }
   }
 
@@ -5172,6 +5198,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         case 16: try { try decoder.decodeRepeatedMessageField(value: &_storage._drains) }()
         case 17: try { try decoder.decodeSingularBoolField(value: &_storage._incomplete) }()
         case 18: try { try decoder.decodeSingularBoolField(value: &_storage._abandoned) }()
+        case 19: try { try decoder.decodeSingularBoolField(value: &_storage._crashed) }()
         default: break
         }
       }
@@ -5238,6 +5265,9 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       if _storage._abandoned != false {
         try visitor.visitSingularBoolField(value: _storage._abandoned, fieldNumber: 18)
       }
+      if _storage._crashed != false {
+        try visitor.visitSingularBoolField(value: _storage._crashed, fieldNumber: 19)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5265,6 +5295,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         if _storage._drains != rhs_storage._drains {return false}
         if _storage._incomplete != rhs_storage._incomplete {return false}
         if _storage._abandoned != rhs_storage._abandoned {return false}
+        if _storage._crashed != rhs_storage._crashed {return false}
         return true
       }
       if !storagesAreEqual {return false}

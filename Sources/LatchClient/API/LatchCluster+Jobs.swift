@@ -20,6 +20,7 @@ package struct LatchJob: Sendable {
     package let heldSince: Duration?
     package let lastSuccess: Duration?
     package let lastExitStatus: UInt32?
+    package let isLastTermCrashed: Bool
     /// Whether the cluster knows no term of this name.
     package let isUnused: Bool
     package let violations: [(kind: String, text: String)]
@@ -38,7 +39,7 @@ package struct LatchJob: Sendable {
         (holders, waiters) = (job.holders, job.waiters)
         (heldSince, lastSuccess) = (time(job.heldSinceMs), time(job.lastSuccessMs))
         lastExitStatus = job.hasLastExitStatus ? job.lastExitStatus : nil
-        isUnused = job.unused
+        (isUnused, isLastTermCrashed) = (job.unused, job.lastCrashed)
         violations = job.violations.map { ($0.kind, $0.text) }
     }
 }

@@ -42,6 +42,8 @@ public struct LatchTerm: Sendable, Hashable {
     public let isIncomplete: Bool
     /// Whether the latch was released after work that had failed or was cut short.
     public let isAbandoned: Bool
+    /// Whether a guard has reported the death of the holder. The term has then expired early.
+    public let isCrashed: Bool
 
     /// A request to drain, as the ledger keeps it from cluster version 4 on.
     public struct DrainRecord: Sendable, Hashable {
@@ -101,7 +103,7 @@ public struct LatchTerm: Sendable, Hashable {
     private func hasModes(of other: Self) -> Bool {
         isShared == other.isShared && drainEnd == other.drainEnd && isPreempted == other.isPreempted
             && drains == other.drains && isIncomplete == other.isIncomplete
-            && isAbandoned == other.isAbandoned
+            && isAbandoned == other.isAbandoned && isCrashed == other.isCrashed
     }
 
     /// The beginning or the end of a term.
@@ -135,7 +137,7 @@ public struct LatchTerm: Sendable, Hashable {
         case resigned
         /// The holder's session was closed.
         case closed
-        /// The holder's session expired.
+        /// The holder's session expired, or a guard has reported its crash.
         case expired
         /// An operator took the holder out of the latch.
         case evicted
@@ -179,7 +181,7 @@ public struct LatchTerm: Sendable, Hashable {
         exitStatus = term.hasExitStatus ? UInt8(clamping: term.exitStatus) : nil
         (isShared, isPreempted) = (term.shared, term.preempted)
         (drains, isIncomplete) = (term.drains.map(DrainRecord.init), term.incomplete)
-        isAbandoned = term.abandoned
+        (isAbandoned, isCrashed) = (term.abandoned, term.crashed)
         drainEnd =
             switch term.drainEnd {
             case .unspecified: nil

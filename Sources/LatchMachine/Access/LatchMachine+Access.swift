@@ -44,8 +44,8 @@ extension LatchMachine {
             if case .foreign = ownership(of: id, for: caller) { 0 } else { id }
         }
         switch command {
-        case .closeSession(let name, let session):
-            return .closeSession(name, hidden(session))
+        case .closeSession(let name, let session, let isCrash):
+            return .closeSession(name, hidden(session), isCrash: isCrash)
         case .sequenced(let name, let session, let requestID, let command):
             return .sequenced(name, hidden(session), requestID: requestID, command)
         case .brief(let name, let session, let requestID, let command):

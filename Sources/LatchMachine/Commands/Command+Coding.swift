@@ -34,6 +34,7 @@ enum CommandCode: UInt8 {
     case job = 29
     case abandon = 60
     case atLevel5 = 61
+    case crash = 62
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -68,7 +69,10 @@ extension Command {
             sink.write(CommandCode.renew.rawValue)
             sink.write(UInt32(renewals.count))
             for renewal in renewals { sink.write(renewal) }
-        case .closeSession(let name, let session):
+        case .closeSession(_, let lease, true):
+            sink.write(CommandCode.crash.rawValue)
+            sink.write(lease)
+        case .closeSession(let name, let session, false):
             sink.write(CommandCode.closeSession.rawValue)
             sink.write(name)
             sink.write(session)
@@ -184,6 +188,8 @@ extension Command {
         case .closeSession:
             self = .closeSession(
                 try PrimitiveName(from: &reader), try reader.read(UInt64.self, "session"))
+        case .crash:
+            self = .revokeLease(try reader.read(UInt64.self, "lease"), isCrash: true)
         case .delete:
             // Two empty texts take 8 bytes.
             self = .delete(

@@ -6,8 +6,8 @@ package indirect enum Command: Hashable, Sendable {
     case openSession(PrimitiveName, timeoutMilliseconds: UInt64)
     /// Keep-alives that arrived together. The machine handles them one by one, in this order.
     case renew([Renewal])
-    /// Ends a session. A repeated command does nothing (AS9).
-    case closeSession(PrimitiveName, SessionID)
+    /// Ends a session. A repeated command does nothing (AS9). A crash expires a lease early.
+    case closeSession(PrimitiveName, SessionID, isCrash: Bool = false)
     /// Removes whole latches with their sessions; any client may ask (AS10). Removes a latch that
     /// is held only if `evenIfHeld` is true.
     case delete([PrimitiveName], evenIfHeld: Bool = true)
@@ -62,6 +62,7 @@ package indirect enum Command: Hashable, Sendable {
     package var level: UInt8 {
         switch self {
         case .leaderElected(_, let idPrefix): idPrefix == 0 ? 1 : 3
+        case .closeSession(_, _, true): 5
         case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules:
             1
@@ -82,6 +83,7 @@ package indirect enum Command: Hashable, Sendable {
     var layout: UInt16 {
         switch self {
         case .leaderElected(_, let idPrefix): idPrefix == 0 ? 6 : 9
+        case .closeSession(_, _, true): 11
         case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
@@ -118,7 +120,7 @@ package indirect enum Command: Hashable, Sendable {
 
     var mayTakeLong: Bool {
         switch self {
-        case .closeSession(let name, _): name == .lease
+        case .closeSession(let name, _, _): name == .lease
         case .delete(let names, _): !names.isEmpty
         case .expire, .evict, .keyed(.revoke): true
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
@@ -128,7 +130,9 @@ package indirect enum Command: Hashable, Sendable {
         }
     }
 
-    package static func revokeLease(_ lease: LeaseID) -> Command { .closeSession(.lease, lease) }
+    package static func revokeLease(_ lease: LeaseID, isCrash: Bool = false) -> Command {
+        .closeSession(.lease, lease, isCrash: isCrash)
+    }
 
     /// A command that only uses up a request id. Its request was refused before it became a
     /// command, and the next id must not wait for it (AQ11). The machine refuses it as a

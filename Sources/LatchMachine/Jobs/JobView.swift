@@ -43,6 +43,19 @@ package struct JobView: Sendable {
             && job.lastExitStatus == nil && job.tally?.failures ?? 0 == 0
     }
 
+    /// Whether the term that ended last did so by a crash. Takes time in proportion to the slots.
+    package var isLastTermCrashed: Bool {
+        guard let latch else { return false }
+        var last: (index: UInt64, isCrashed: Bool) = (0, false)
+        for slot in 0..<latch.primitive.value.ledgerCount {
+            guard let term: TermRecord = latch.lastClosedTerm(of: slot),
+                let index: UInt64 = term.ended?.index, index > last.index
+            else { continue }
+            last = (index, term.isCrashed)
+        }
+        return last.isCrashed
+    }
+
     package func violations(atWallTime wall: UInt64) -> [JobViolation] {
         let now: Stamp = Stamp(log: machine.logTimeMilliseconds, wall: wall)
         func check(_ kind: JobViolation.Kind, _ fact: String, _ since: Stamp?, _ limit: UInt64)

@@ -97,6 +97,7 @@ struct Ledger: Sendable {
         (record.exitStatus, record.drain) = (end.exitStatus, end.drain)
         if end.isAbandoned, end.cause == .closed, moment.isRevised { record.shortfall = .abandoned }
         if end.isIncomplete { record.shortfall = .incomplete }
+        if end.isCrash { record.shortfall = end.isIncomplete ? .crashedIncomplete : .crashed }
         chain(&record)
         closed.append(record)
         open = nil
@@ -154,6 +155,7 @@ struct TermEnd {
     var exitStatus: UInt8?
     var drain: DrainEnd?
     var isIncomplete: Bool = false
+    var isCrash: Bool = false
     /// Whether the holder has said so, or its lease or grant ended before a release.
     var isAbandoned: Bool = false
     var drains: [DrainRecord] = []

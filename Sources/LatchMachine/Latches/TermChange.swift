@@ -14,6 +14,8 @@ package struct TermChange: Sendable {
     package var overlapBoundMilliseconds: UInt64 = 0
     /// The term that the entry has ended, unless its holder left unasked and reported no failure.
     package var unusualEnds: [TermRecord] = []
+
+    package var isByCrash: Bool { unusualEnds.contains { $0.isCrashed } }
 }
 
 extension LatchMachine {

@@ -34,15 +34,19 @@ package struct TermRecord: Hashable, Sendable {
     /// Nil unless a drain ran when the term ended.
     package internal(set) var drain: DrainEnd?
     /// Whether the term has ended, and its holder was a group that never had all its latches.
-    package var isIncomplete: Bool { shortfall == .incomplete }
+    package var isIncomplete: Bool { shortfall == .incomplete || shortfall == .crashedIncomplete }
     /// Whether it was released although its work had not ended well, or went with its lease.
     package var isAbandoned: Bool { shortfall == .abandoned }
+    /// Whether its lease expired early because the holder's process had ended.
+    package var isCrashed: Bool { shortfall == .crashed || shortfall == .crashedIncomplete }
     var shortfall: Shortfall?
 
-    /// Why a term that looks released was no success. The numbers are bits of ``marks``.
+    /// What the cause does not tell of a failed term. The numbers are bits of ``marks``.
     enum Shortfall: UInt8 {
         case incomplete = 16
         case abandoned = 32
+        case crashed = 64
+        case crashedIncomplete = 80
     }
 }
 
@@ -67,7 +71,7 @@ package enum Cause: UInt8, Hashable, Sendable, CaseIterable {
     case resigned = 2
     /// The holder's session or lease was closed, or it released the latch.
     case closed = 3
-    /// The holder's session or lease was not renewed in time.
+    /// The holder's session or lease was not renewed in time, or its crash was reported.
     case expired = 4
     /// An operator took the participant out.
     case evicted = 5

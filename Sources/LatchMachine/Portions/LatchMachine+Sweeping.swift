@@ -12,7 +12,7 @@ extension LatchMachine {
     /// latches, or one of its latches is not deleted yet.
     package func isUnfinished(_ command: Command) -> Bool {
         guard needsSweep else { return false }
-        if case .closeSession(.lease, let lease) = command { return state.hasEnded(lease) }
+        if case .closeSession(.lease, let lease, _) = command { return state.hasEnded(lease) }
         if case .release(let key, _, _) = command { return state.group(of: key)?.group.end != nil }
         guard case .delete(let names, _) = command else { return false }
         return names.contains { state.doomedLatches[$0] != nil }
@@ -56,7 +56,7 @@ extension LatchMachine {
             noteDeparture(of: key, .out(end.cause), &step)
         }
         ended.sort { $0.name < $1.name }
-        removeParticipants(of: ended, in: groups, end.cause, &step)
+        removeParticipants(of: ended, in: groups, end.cause, isCrash: end.isCrash, &step)
         guard acquisitionCount(of: id) == 0 else { return }
         state.leases.remove(id)
         state.endedLeases.remove(id)

@@ -62,19 +62,23 @@ extension LatchMachine {
     /// All sessions are removed first. Then each latch that lost participants passes on once
     /// (AS12). Order of outcomes (AS8): each session's CLOSE frames and its end, then CHANGED
     /// on other streams. A lease that does not fit the entry's portion keeps its acquisitions.
-    mutating func endSessions(_ ids: [SessionID], _ cause: Cause, _ step: inout Step) {
+    mutating func endSessions(
+        _ ids: [SessionID], _ cause: Cause, isCrash: Bool = false, _ step: inout Step
+    ) {
         var ended: [Ended] = []
         let groups: Groups = state.groups
         var leases: [(lease: LeaseID, session: Session)] = []
         var portion = Portion(size: limits.workPerEntry)
         for id in ids {
             guard let session = remove(id, &step) else { continue }
-            let idleSince = cause == .expired ? session.lastSignMilliseconds : logTimeMilliseconds
+            let idleSince: UInt64 =
+                cause == .expired && !isCrash ? session.lastSignMilliseconds : logTimeMilliseconds
             guard !session.isLease else {
                 leases.append((id, session))
                 state.renewalsPerKilosecond -= session.renewalsPerKilosecond
                 if step.isPortioned, !admit(endOf: id, to: &portion) {
-                    let end = TermEnd(cause: cause, idleSinceMilliseconds: idleSince)
+                    let end = TermEnd(
+                        cause: cause, idleSinceMilliseconds: idleSince, isCrash: isCrash)
                     state.endedLeases.insert(end, for: id)
                     continue
                 }
@@ -97,7 +101,7 @@ extension LatchMachine {
             ended.append((session.primitive, ParticipantKey(session: id), idleSince))
         }
         ended.sort { $0.name < $1.name }
-        removeParticipants(of: ended, in: groups, cause, &step)
+        removeParticipants(of: ended, in: groups, cause, isCrash: isCrash, &step)
         deleteKeys(of: leases, cause, &step)
     }
 
@@ -107,7 +111,7 @@ extension LatchMachine {
     /// Takes the participants of ended sessions out of their latches. `ended` is sorted by latch.
     /// `groups` still has their groups.
     mutating func removeParticipants(
-        of ended: [Ended], in groups: Groups, _ cause: Cause, _ step: inout Step
+        of ended: [Ended], in groups: Groups, _ cause: Cause, isCrash: Bool, _ step: inout Step
     ) {
         var rest = ended[...]
         while let name = rest.first?.name {
@@ -118,7 +122,7 @@ extension LatchMachine {
                 turnover.moment.groups = groups
                 for one in gone {
                     let end = TermEnd(
-                        cause: cause, idleSinceMilliseconds: one.idleSince,
+                        cause: cause, idleSinceMilliseconds: one.idleSince, isCrash: isCrash,
                         isAbandoned: one.key.isOfLease)
                     while let ticket = latch.queue.ticket(of: one.key) {
                         latch.remove(ticket, end, &turnover)

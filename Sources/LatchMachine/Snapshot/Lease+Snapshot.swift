@@ -22,6 +22,7 @@ extension ReplicatedState {
             writer.write(id)
             writer.write(end.cause.rawValue)
             writer.write(end.idleSinceMilliseconds)
+            if layout >= 11 { writer.write(end.isCrash) }
             leases[id]?.write(to: &writer, hasModes: true)
         }
         writer.write(UInt32(doomedLatches.count))
@@ -90,9 +91,11 @@ extension ReplicatedState {
             let id = try reader.read(UInt64.self, "lease")
             let end = TermEnd(
                 cause: try reader.readCause(),
-                idleSinceMilliseconds: try reader.read(UInt64.self, "idle since"))
+                idleSinceMilliseconds: try reader.read(UInt64.self, "idle since"),
+                isCrash: layout >= 11 ? try reader.readBool("is crash") : false)
             guard id > endedLeases.last?.key ?? 0, hasGivenOut(id), sessions[id] == nil,
                 [.closed, .expired, .evicted].contains(end.cause),
+                !end.isCrash || end.cause == .expired,
                 end.idleSinceMilliseconds <= time.nowMilliseconds
             else { throw .invalid(field: "ended lease", reason: "\(id) cannot have ended so") }
             endedLeases.insert(end, for: id)

@@ -13,7 +13,7 @@ extension TermRecord {
     mutating func readMarks(from reader: inout ByteReader, layout: UInt16) throws(DecodingFailure) {
         let read = try reader.read(UInt8.self, "marks")
         isShared = read & 1 != 0
-        if layout >= 10 { shortfall = Shortfall(rawValue: read & 48) }
+        if layout >= 10 { shortfall = Shortfall(rawValue: read & (layout == 10 ? 48 : 112)) }
         if read & 2 != 0 { drain = DrainEnd(isForced: read & 4 != 0, isPreemption: read & 8 != 0) }
         guard marks == read else { throw .invalid(field: "marks", reason: "\(read) is not known") }
         if layout >= 10, ended != nil { drains = try reader.readDrainRecords() }

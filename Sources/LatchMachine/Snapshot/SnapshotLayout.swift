@@ -9,7 +9,8 @@
 /// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API. Layout 9 adds
 /// the prefix of session ids, long TTLs, the leases and latches whose end goes on in portions, and
 /// the modes. Layout 10 adds what their revised rules need, and the jobs. Layout 11 adds the
-/// failures of jobs, the pauses of several people, the log of pauses, and the forced holders.
+/// failures of jobs, the pauses of several people, the log of pauses, the forced holders, and
+/// crashes.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 

@@ -337,5 +337,9 @@ extension LatchNode {
                     id: member.id, endpoints: hints.compactMap { $0.flatMap { Endpoint($0.peer) } })
             }, level: raft.configuration.level)
         watchRivals()
+        // The first lease of a level needs the new status for its ticket.
+        if publication.status.raft.configuration.level != raft.configuration.level {
+            publication.publish(currentStatus, leadership, at: self.now)
+        }
     }
 }

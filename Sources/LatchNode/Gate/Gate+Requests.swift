@@ -63,9 +63,9 @@ extension Gate {
         // An owner may always let go. A session from before the certificates has no owner.
         case .release(let key, _, _):
             refusal(who, ownerless: key.owner, machine) ?? use(key.owner, by: who, machine)
-        case .closeSession(.lease, let lease):
+        case .closeSession(.lease, let lease, _):
             refusal(who, ownerless: lease, machine) ?? use(lease, by: who, machine)
-        case .closeSession(let name, let session), .sequenced(let name, let session, _, .leave),
+        case .closeSession(let name, let session, _), .sequenced(let name, let session, _, .leave),
             .brief(let name, let session, _, .leave):
             rules.allows(who, .hold, on: name) || !machine.isOwnerless(session)
                 ? use(session, by: who, machine) : deny(who, .hold, name) ?? .pass

@@ -61,6 +61,7 @@ extension LatchNode {
             fields["held_ms"] = "\(ended - min(began, ended))"
             if let status = old.exitStatus { fields["exit_status"] = "\(status)" }
             if old.isIncomplete { fields["incomplete"] = "true" }
+            if old.isCrashed { fields["crashed"] = "true" }
             if let asked = old.drains.last {
                 let key: String = asked.kind == .preemption ? "preemption" : "drain"
                 if asked.isCalledOff { fields[key] = "called_off" }

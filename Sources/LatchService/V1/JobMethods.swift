@@ -79,6 +79,7 @@ extension Latchd_V1_Job {
         if let since: Stamp = view.latch?.heldSince { heldSinceMs = since.wallMilliseconds }
         if let success: Stamp = view.job.lastSuccess { lastSuccessMs = success.wallMilliseconds }
         if let status: UInt8 = view.job.lastExitStatus { lastExitStatus = UInt32(status) }
+        lastCrashed = view.isLastTermCrashed
         unused = view.isUnused
         violations = view.violations(atWallTime: now).map { violation in
             .with { ($0.kind, $0.text) = (violation.kind.rawValue, violation.description) }

@@ -3,6 +3,7 @@ import LatchAPI
 import LatchMachine
 import LatchNode
 import NIOCore
+import RaftCore
 import SwiftProtobuf
 
 // `latchd.v1.LatchService`: leases.
@@ -13,6 +14,7 @@ extension LatchService {
         let sink = call.sink { result in
             guard case .answer(.leaseGranted(let lease), _) = result else { return nil }
             return Latchd_V1_GrantLeaseResponse.with {
+                $0.ticket = ticketText(of: lease)
                 $0.leaseID = lease
                 $0.validForMs = Latchd_V1_SessionLife.certainLife(ofTimeout: timeout)
             }
@@ -20,15 +22,45 @@ extension LatchService {
         node.submit(.command(.grantLease(timeoutMilliseconds: timeout), sink), from: call.caller)
     }
 
+    /// Empty while the log cannot take a crash.
+    private func ticketText(of lease: LeaseID) -> String {
+        let status: NodeStatus = node.status
+        let crash: Command = .revokeLease(lease, isCrash: true)
+        guard status.raft.configuration.level >= crash.level else { return "" }
+        return LeaseTicket.text(
+            of: lease, in: identity(status), by: node.settings.introduction.id.rawValue)
+    }
+
     @Sendable func revokeLease(
         _ call: Call, _ request: Latchd_V1_RevokeLeaseRequest
     ) throws(Failure) {
-        let lease = try LatchRequest.lease(request.leaseID)
+        let command: Command = try revocation(request)
         let sink = call.sink { result in
             guard case .answer(.closed, _) = result else { return nil }
             return Latchd_V1_RevokeLeaseResponse()
         }
-        node.submit(.command(.revokeLease(lease), sink), from: call.caller)
+        node.submit(.command(command, sink), from: call.caller)
+    }
+
+    /// A running node never changes its log. So a ticket that fits now also fits at its entry.
+    private func revocation(_ request: Latchd_V1_RevokeLeaseRequest) throws(Failure) -> Command {
+        guard !request.crashTicket.isEmpty else {
+            return .revokeLease(try LatchRequest.lease(request.leaseID))
+        }
+        guard request.leaseID == 0 else {
+            throw .invalid("send lease_id or crash_ticket, not both")
+        }
+        guard let ticket: LeaseTicket = LeaseTicket(request.crashTicket) else {
+            throw .invalid("crash_ticket is damaged: send the ticket that GrantLease returned")
+        }
+        let status: NodeStatus = node.status
+        guard ticket.fits(identity(status)) else {
+            throw Failure(
+                .otherCluster,
+                "this node of cluster \(cluster) does not know the nodes that gave the ticket; nothing was done",
+                mayPass: status.readiness != .ready)
+        }
+        return .revokeLease(ticket.lease, isCrash: true)
     }
 
     @Sendable func release(_ call: Call, _ request: Latchd_V1_ReleaseRequest) throws(Failure) {

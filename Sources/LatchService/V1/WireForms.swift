@@ -104,6 +104,7 @@ extension Latchd_V1_Term {
         if let status = record.exitStatus { exitStatus = UInt32(status) }
         shared = record.isShared
         (incomplete, abandoned) = (record.isIncomplete, record.isAbandoned)
+        crashed = record.isCrashed
         drains = record.drains.map { asked in
             .with {
                 $0.kind = Latchd_V1_DrainKind(asked.kind)

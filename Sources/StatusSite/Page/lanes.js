@@ -78,11 +78,11 @@ class Painter {
   track(lane, track) {
     const { bars } = track;
     const buttons = bars.map((bar, position) => {
-      const { holder, exitStatus, ended, shared } = bar.term;
+      const { holder, exitStatus, ended, shared, crashed } = bar.term;
       const asked = modeWords({ ...track.holder?.mode, shared: false });
       hue(holder, [track.terms[position - 1], track.terms[position + 1]]);
       return this.button(bar, hasFailed(bar.term) ? "failed" : ended ? "" : "open",
-        [brief(lane, holder, this.pixels(bar.from, bar.to)), shared && " · reads", hasFailed(bar.term) && " · exit " + exitStatus,
+        [brief(lane, holder, this.pixels(bar.from, bar.to)), shared && " · reads", hasFailed(bar.term) && (crashed ? " · crashed" : " · exit " + exitStatus),
           !ended && asked && " · " + asked, !ended && track.holder?.drain && " · asked to finish"], holder + (ended ? " held " : " holds ") + lane.name);
     });
     // A holder goes on in a pause, so the mark begins at the end of its term.
@@ -92,13 +92,13 @@ class Painter {
       term.ended && term.ended.cause !== "deleted" && free(key, to, bars[position + 1]?.from ?? haltedAt ?? this.known),
       term.silentMs > 0 && this.shape("gap", key, Math.max(to - term.silentMs, from), to),
       term.overlapBoundMs > 0 && this.shape("overlap", key, from, Math.min(from + term.overlapBoundMs, this.known)),
-      term.ended?.cause === "expired" && this.shape("pin expired", key, to),
+      term.ended?.cause === "expired" && this.shape(term.crashed ? "pin crashed" : "pin expired", key, to),
       isForced(term, next) && this.shape("pin forced", key, to),
       (term.ended ? term.drain === "in_time" && term.ended.cause !== "expired" : track.holder?.drain) && this.shape("pin drained", key, to),
     ]);
     const pins = { expired: "pin expired", forced: "pin forced", failed: "pin crashed" };
     const older = lane.incidents.filter(({ term, isDrawn }) => !isDrawn && (term.slot ?? 0) === track.slot && term.ended.cause !== "deleted")
-      .map(({ key, kind, term }) => this.shape(pins[kind], "old" + key, term.ended.time));
+      .map(({ key, kind, term }) => this.shape(pins[term.crashed ? "failed" : kind], "old" + key, term.ended.time));
     return keyed("slot" + track.slot, this.row(buttons, this.bands(bars), marks, older,
       haltedAt && this.shape("halt", "", haltedAt, this.known, " paused "),
       !track.isComplete && this.shape("unknown", "", 0, bars[0]?.from ?? 0, "older terms are not shown"),

@@ -95,7 +95,7 @@ const isForced = (term, next) => term.drain === "forced" || term.ended?.cause ==
   || (term.ended?.cause === "handed_over" && Boolean(term.endedBy || next?.overlapBoundMs));
 
 // A job that is asked to finish may end with any status.
-const hasFailed = (term) => term.exitStatus > 0 && !term.drain;
+const hasFailed = (term) => term.crashed || (term.exitStatus > 0 && !term.drain);
 
 const failure = (status) => "failed with exit status " + status + (status === 118 ? " (--max-time)" : "");
 
@@ -103,6 +103,7 @@ const requester = ({ kind, participant, by }) => (kind === "preemption" ? ["the 
 
 // The end of the sentence "the holder …".
 function ending(term, next) {
+  if (term.crashed) return span("bad", "crashed");
   const status = term.exitStatus;
   const request = term.drains?.filter(({ kind }) => !term.drain || (kind === "preemption") === Boolean(term.preempted)).at(-1);
   const asker = request ? requester(request) : term.preempted ? "a waiter of higher priority" : author(term.endedBy);
@@ -124,11 +125,13 @@ function ending(term, next) {
 }
 
 // Why a term began. A gap and an overlap belong to the beginning.
-function beginning({ term, previous, freeMs }) {
+function beginning({ lane, term, previous, freeMs }) {
   const { cause } = term.began;
   const overlap = term.overlapBoundMs > 0 && span("bad", ", overlap up to " + duration(term.overlapBoundMs));
   if (cause === "joined") return term.shared ? ["no writer held it", overlap] : ["it was free", freeMs > 0 && " for " + duration(freeMs), overlap];
-  const before = previous ?? { ended: { cause }, silentMs: term.gapMs };
+  // A reader may have had another slot.
+  const crashed = !previous && lane?.tracks.some(({ terms }) => terms.some((one) => one.crashed && one.ended.index === term.began.index));
+  const before = previous ?? { ended: { cause }, silentMs: term.gapMs, crashed };
   return [previous ? element("bdi", "", previous.holder) : "the holder before", " ", ending(before, term), overlap];
 }
 

@@ -8,7 +8,7 @@ function jobWords(job) {
   const isBad = job.violations.length > 0;
   if (!isBad && !job.pause) return [span("name warn", "unknown"), ": " + noTerm];
   return [violationWords(job), job.pause ? [isBad ? ". Paused " : span("name warn", "paused "), pauseWords(job.pause)]
-    : job.lastExitStatus > 0 && ". The last run " + failure(job.lastExitStatus),
+    : job.lastCrashed ? ". The last holder crashed" : job.lastExitStatus > 0 && ". The last run " + failure(job.lastExitStatus),
   job.holderCount > 0 && [". Held by ", named(job.holder), job.holderCount > 1 && " and " + number(job.holderCount - 1) + " more"],
   job.unused && !job.violations.some(({ kind }) => kind === "unused") && ". It has had " + noTerm];
 }

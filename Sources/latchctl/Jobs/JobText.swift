@@ -51,7 +51,8 @@ extension LatchJob {
     /// The line of `check`.
     var summary: String {
         let use: String = heldSince.map { "held for \(readable(now - $0))" } ?? "no holder"
-        let failure: String? = lastExitStatus.flatMap { $0 == 0 ? nil : "last exit status \($0)" }
+        let status: String? = lastExitStatus.flatMap { $0 == 0 ? nil : "last exit status \($0)" }
+        let failure: String? = isLastTermCrashed ? "the last holder crashed" : status
         let facts: [String?] = isViolated ? faults : isUnused ? ["no term yet"] : [use, success]
         return (facts + [failure, pause?.description]).compactMap { $0 }.joined(separator: "; ")
     }
@@ -64,12 +65,13 @@ extension LatchJob {
     }
 
     var json: JSONObject {
-        [
+        let crashed: Bool? = isLastTermCrashed ? true : nil
+        return [
             "namespace": namespace, "name": name, "expectation": expectation.map(expectationJSON),
             "pause": pause?.json, "holders": holders, "waiters": waiters,
             "held_since_ms": heldSince.map(milliseconds),
             "last_success_ms": lastSuccess.map(milliseconds), "last_exit_status": lastExitStatus,
-            "unused": isUnused ? true : nil,
+            "unused": isUnused ? true : nil, "last_crashed": crashed,
             "violations": violations.map { ["kind": $0.kind, "text": $0.text] },
         ]
     }

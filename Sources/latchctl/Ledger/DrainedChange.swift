@@ -136,6 +136,8 @@ struct DrainedChange {
         let how =
             if term.drainEnd == .forced {
                 "\(name) did not release \(title) in time, so the change was forced, and it may still act"
+            } else if term.isCrashed {
+                "\(name) crashed during the drain"
             } else if ended.cause == .closed || ended.cause == .resigned {
                 "\(name) released \(title) in time\(history.mayOverlap ? "" : ", with no overlap")"
             } else {

@@ -10,7 +10,8 @@ struct History: AsyncParsableCommand {
         abstract: "Lists the holders of a latch: from when, to when, and why.",
         discussion: """
             A term is the time of one holder. The cluster keeps the newest 64 terms of every \
-            latch, and fewer if there are more than 15,000 latches. BEGAN and ENDED say why a term began and ended.
+            latch, and fewer if there are more than 15,000 latches. BEGAN and ENDED say why a term began and ended. \
+            "crashed" means that latchctl run or latchctl guard saw the holder's process end without a release.
 
             GAP is the time without a holder before the term. It counts from the last sign of life of the previous \
             holder. OVERLAP is the longest time for which the previous holder may have continued to act. It is 0 \
@@ -79,15 +80,20 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
     if hasAskers { columns.append(("ASKED BY", .left)) }
     if history.terms.contains(where: { $0.exitStatus != nil }) { columns.append(("EXIT", .right)) }
     var table = Table(columns)
+    let crashes: Set<UInt64> = Set(history.terms.filter(\.isCrashed).compactMap { $0.ended?.index })
     for term in history.terms {
+        let beginning: String =
+            crashes.contains(term.began.index) ? "crashed" : causeWord(term.began.cause)
         let note: String =
             term.isIncomplete ? ", incomplete" : term.isUnfinished ? ", abandoned" : ""
-        let ending: String? = term.ended.map { causeWord($0.cause) + note }
+        let ending: String? = term.ended.map {
+            (term.isCrashed ? "crashed" : causeWord($0.cause)) + note
+        }
         var cells: [String] = [
             String(term.term), String(term.fencingToken), term.holder,
             term.began.clock(seenAt: now) ?? "-",
             term.ended.map { $0.clock(seenAt: now) ?? "-" } ?? "now",
-            readable(history.length(of: term)), causeWord(term.began.cause),
+            readable(history.length(of: term)), beginning,
             ending ?? "", readable(term.gap),
             term.overlapBound == .zero ? "0" : "≤ " + readable(term.overlapBound),
         ]
@@ -141,6 +147,7 @@ extension LatchTerm {
 
     fileprivate func json(hasSlots: Bool) -> JSONObject {
         let asked: [JSONObject]? = drains.isEmpty ? nil : drains.map(\.json)
+        let crashed: Bool? = isCrashed ? true : nil
         return [
             "term": term, "fencing_token": String(fencingToken), "holder": holder,
             "session_id": String(sessionID), "began": began.json, "ended": ended?.json,
@@ -149,7 +156,7 @@ extension LatchTerm {
             "chain": hexadecimal(chain), "shared": isShared ? true : nil,
             "drain_end": drainEnd?.json, "preempted": isPreempted ? true : nil,
             "drains": asked, "incomplete": isIncomplete ? true : nil,
-            "abandoned": isAbandoned ? true : nil,
+            "abandoned": isAbandoned ? true : nil, "crashed": crashed,
         ]
     }
 }

@@ -189,7 +189,7 @@ private func withdrawalText(
     _ name: String, namespace: String, during term: LatchTerm, _ changes: [AccessRules.Change]
 ) -> String? {
     guard let began = term.began.wallTime, let end = term.ended, let ended = end.wallTime,
-        end.cause == .expired || end.cause == .closed
+        end.cause == .expired || end.cause == .closed, !term.isCrashed
     else { return nil }
     var gone: [(rule: AccessRules.Rule, by: String)] = []
     for change in changes where began <= change.wallTime && change.wallTime <= ended {
@@ -254,7 +254,10 @@ private func reason(_ cause: LatchTerm.Cause, of term: LatchTerm) -> String {
         let how = status == 0 ? "succeeded" : isAsked ? "ended at SIGTERM" : failure
         return " (its command \(how), exit status \(status))"
     }
-    let plain = reason(cause, ofHolder: term.holder, by: term.endedBy)
+    let plain: String =
+        term.isCrashed
+        ? "\(printable(term.holder)) crashed"
+        : reason(cause, ofHolder: term.holder, by: term.endedBy)
     if term.isUnfinished { return plain + " (its work failed or was cut short)" }
     guard let end = term.drainEnd else { return plain + (status ?? "") }
     let name = printable(term.holder)

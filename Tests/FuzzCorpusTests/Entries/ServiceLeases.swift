@@ -17,7 +17,9 @@ extension ServiceCall {
         if self == .revokeLease, let request = try message(Latchd_V1_RevokeLeaseRequest.self, bytes)
         {
             read.isMessage = true
-            if request.leaseID != 0 { read.ask(.revokeLease(request.leaseID)) }
+            if request.leaseID != 0, request.crashTicket.isEmpty {
+                read.ask(.revokeLease(request.leaseID))
+            }
         }
         if self == .watchLease, let request = try message(Latchd_V1_WatchLeaseRequest.self, bytes) {
             read.isMessage = true

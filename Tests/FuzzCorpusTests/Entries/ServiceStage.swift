@@ -170,6 +170,7 @@ extension ServiceStage {
             throw FuzzFinding("what is to be refused was accepted")
         }
         let message = trailers["grpc-message"] ?? ""
+        if trailers["latchd-reason"] == "other-cluster", message.contains("ticket") { return }
         let isClear =
             isMessage
             ? trailers["latchd-reason"] == "invalid" && trailers["latchd-message"] == message

@@ -110,6 +110,9 @@ extension MachineDrill {
         if usesJobs, case .release(let key, let status, _) = command, generator.below(4) == 0 {
             command = .release(key, exitStatus: status, isAbandoned: true)
         }
+        if model.isAtLevel5, case .closeSession(.lease, let id, _) = command {
+            command = .revokeLease(id, isCrash: model.index.isMultiple(of: 2))
+        }
         return CommandEnvelope(command, caller: drawn.caller, slot: drawn.slot)
     }
 

@@ -293,7 +293,7 @@ extension MachineModel.Record {
             session: record.session, began: edge(record.began), ended: record.ended.map(edge),
             endedBy: record.endedBy, exitStatus: record.exitStatus, gap: record.gapMilliseconds,
             overlap: record.overlapBoundMilliseconds, isShared: record.isShared,
-            drain: record.drain, isIncomplete: record.isIncomplete,
+            drain: record.drain, isIncomplete: record.isIncomplete, isCrashed: record.isCrashed,
             requests: record.drains.map {
                 MachineModel.Request(
                     kind: $0.kind, names: [$0.participant, $0.author],

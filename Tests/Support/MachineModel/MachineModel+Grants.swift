@@ -42,6 +42,8 @@ extension MachineModel {
             slot.ledger[last].isIncomplete = true
             marks.append(.groupNeverWorked)
         }
+        slot.ledger[last].isCrashed =
+            cause == .expired && former.key.isOfLease && crashedLeases.contains(former.key.owner)
         slot.ledger[last].ended = edge(cause)
         slot.ledger[last].endedBy = byOperator ? caller : ""
         slot.ledger[last].exitStatus = exitStatus

@@ -179,7 +179,8 @@ extension MachineModel {
         for id in ids.sorted() {
             guard let session = remove(session: id) else { continue }
             if !keepsStays(of: id, session, cause, &tally) {
-                idleSince[id] = cause == .expired ? session.deadline - session.timeout : logTime
+                let wasSilent = cause == .expired && !crashedLeases.contains(id)
+                idleSince[id] = wasSilent ? session.deadline - session.timeout : logTime
                 for requestID in session.stays.keys {
                     depart(ParticipantKey(lease: id, requestID: requestID), .out(cause))
                 }

@@ -30,7 +30,7 @@ extension MachineModel {
 
     /// Whether the caller of a command, without its wrappers, must not have its answer yet.
     package func isUnfinished(_ command: Command) -> Bool {
-        if case .closeSession(.lease, let id) = command { return remains[id] != nil }
+        if case .closeSession(.lease, let id, _) = command { return remains[id] != nil }
         if case .release(let key, _, _) = command {
             return group(around: key).flatMap { groups[$0]?.isReleased } == true
         }
@@ -76,7 +76,8 @@ extension MachineModel {
             fits = tally.add(crowd, in: stay.latch, upTo: most)
         }
         guard !fits else { return false }
-        let idleSince = cause == .expired ? lease.deadline - lease.timeout : logTime
+        let wasSilent = cause == .expired && !crashedLeases.contains(id)
+        let idleSince = wasSilent ? lease.deadline - lease.timeout : logTime
         remains[id] = Remains(stays: lease.stays, cause: cause, idleSince: idleSince)
         marks.append(.endedInPortions)
         return true

@@ -151,6 +151,7 @@ extension MachineModel {
         let isShared: Bool
         var drain: DrainEnd?
         var isIncomplete = false
+        var isCrashed = false
         var requests: [Request] = []
     }
 
@@ -171,6 +172,7 @@ extension Command {
     package var documentedLevel: UInt8 {
         switch self {
         case .acquire(let request) where request.mode.isExtra: 5
+        case .closeSession(_, _, isCrash: true): 5
         case .job(_, .expect(let limits?)) where limits.maxFailures != nil: 5
         case .acquire(let request) where request.isRevised: 4
         case .drain(let order) where order.isRevised: 4
@@ -201,9 +203,10 @@ extension Command {
 
 extension CommandEnvelope {
     package var documentedLevel: UInt8 {
-        beginsLevel5 ? 5 : isPortioned ? 3 : slot > 0 ? 2 : command.documentedLevel
+        beginsLevel5 || command.documentedLevel == 5
+            ? 5 : isPortioned ? 3 : slot > 0 ? 2 : command.documentedLevel
     }
     package var documentedLayout: UInt8 {
-        beginsLevel5 ? 11 : isPortioned ? 9 : slot > 0 ? 8 : command.documentedLayout
+        documentedLevel == 5 ? 11 : isPortioned ? 9 : slot > 0 ? 8 : command.documentedLayout
     }
 }

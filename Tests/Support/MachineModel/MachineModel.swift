@@ -59,6 +59,7 @@ package struct MachineModel: Sendable {
     private(set) var layout: UInt8 = 6
     package var deleters: [PrimitiveName: String] = [:]
     package var remains: [LeaseID: Remains] = [:]
+    var crashedLeases: Set<LeaseID> = []
     /// The latches whose deletion is under way, with its author.
     package var doomed: [PrimitiveName: String] = [:]
     /// The groups that still have a member, by their first key.
@@ -150,8 +151,9 @@ package struct MachineModel: Sendable {
         case .openSession(let name, let timeout): return open(on: name, timeout: timeout)
         case .grantLease(let timeout): return open(on: .lease, timeout: timeout)
         case .renew(let renewals): return .renewed(renewals.map { renew($0) })
-        case .closeSession(let name, let id):
-            if session(id)?.latch == name { end([id], .closed) }
+        case .closeSession(let name, let id, let isCrash):
+            if isCrash, session(id)?.latch == name { crashedLeases.insert(id) }
+            if session(id)?.latch == name { end([id], isCrash ? .expired : .closed) }
             return .closed
         case .delete(let names, let evenIfHeld):
             if let later = postponeDeletion(of: names, evenIfHeld: evenIfHeld) {

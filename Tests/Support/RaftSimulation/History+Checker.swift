@@ -146,7 +146,7 @@ extension History.Operation {
         switch command {
         case .openSession(let name, let timeout):
             .openSession(latch: "\(name)", timeoutMilliseconds: timeout)
-        case .closeSession(let name, let session):
+        case .closeSession(let name, let session, _):
             .closeSession(latch: "\(name)", session: session)
         // The clients of the simulator delete one latch at a time.
         case .delete(let names, _): .deleteLatch(latch: names.map(\.description).joined())

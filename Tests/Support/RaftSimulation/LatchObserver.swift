@@ -103,7 +103,7 @@ struct LatchObserver: Sendable {
             .expire, .changeRules, .brief, .grantLease, .acquire, .release, .withdraw, .keyed,
             .sweep, .drain, .job:
             break
-        case .sequenced(let name, _, _, _), .closeSession(let name, _),
+        case .sequenced(let name, _, _, _), .closeSession(let name, _, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
             touched.append(name)
         case .restore(let number):

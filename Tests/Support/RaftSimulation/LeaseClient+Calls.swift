@@ -124,7 +124,8 @@ extension LeaseClient {
     func revoke(_ lease: Lease) {
         for wish in lease.wishes.values { doubt(wish.request.key) }
         forgetLease()
-        send(.revokeLease(lease.id), as: .ofLease(.revokeLease(lease: lease.id)))
+        let isCrash = simulation.options.clients.hasJobs && lease.id.isMultiple(of: 2)
+        send(.revokeLease(lease.id, isCrash: isCrash), as: .ofLease(.revokeLease(lease: lease.id)))
     }
 
     // MARK: Acquisitions

@@ -174,7 +174,8 @@ struct LedgerChecks: Sendable {
 
     private func cause(of command: Command) -> Cause {
         switch command {
-        case .closeSession, .release: .closed
+        case .closeSession(_, _, let isCrash): isCrash ? .expired : .closed
+        case .release: .closed
         case .expire: .expired
         case .evict: .evicted
         case .handOverByOperator, .sequenced(_, _, _, .handOver): .handedOver

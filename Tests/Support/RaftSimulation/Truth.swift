@@ -159,7 +159,7 @@ struct Truth {
         if case .answer(.leaseGranted(let lease))? = outcomes.last { owners[lease] = caller }
         let session: SessionID
         switch command.plain {
-        case .closeSession(_, let id), .sequenced(_, let id, _, _), .brief(_, let id, _, _):
+        case .closeSession(_, let id, _), .sequenced(_, let id, _, _), .brief(_, let id, _, _):
             session = id
         case .renew(let renewals): session = renewals.first?.session ?? 0
         case .acquire(let request): session = request.key.owner

@@ -1,4 +1,6 @@
 """`latchd --dev` and `latchd.testing`, under pytest. LATCHD_PROGRAM names the program."""
+import contextlib
+import http.client
 import json
 import os
 import pickle
@@ -79,6 +81,21 @@ def test_the_node_leaves_no_file_and_ends_with_its_input(tmp_path, blocks):
             assert list(tmp_path.iterdir()) == []
         pipe.close()
         assert node.wait(60) == 0
+
+
+def call(server, method, **request):
+    with contextlib.closing(http.client.HTTPConnection(server.endpoint, timeout=60)) as link:
+        link.request("POST", f"/latchd.v1.LatchService/{method}", json.dumps(request), {"Content-Type": "application/json"})
+        return json.load(link.getresponse())
+
+
+def test_the_first_lease_has_a_ticket_that_the_next_node_refuses():
+    with Server(LATCHD) as server:
+        old = call(server, "GrantLease", ttlMs=600_000)["ticket"]
+    with Server(LATCHD) as server:
+        new = call(server, "GrantLease", ttlMs=600_000)["ticket"]
+        assert call(server, "RevokeLease", crashTicket=old)["code"] == "failed_precondition"
+        assert call(server, "RevokeLease", crashTicket=new) == {}
 
 
 def test_a_port_in_use_is_named():

@@ -215,10 +215,11 @@ class Identity(_message.Message):
     def __init__(self, life: _Optional[int] = ..., disks: _Optional[_Mapping[int, int]] = ..., processes: _Optional[_Iterable[_Union[ServerProcess, _Mapping]]] = ..., rivals: _Optional[_Iterable[str]] = ..., stands_back: bool = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ["expectation", "held_since_ms", "holders", "last_exit_status", "last_success_ms", "latch", "pause", "unused", "violations", "waiters"]
+    __slots__ = ["expectation", "held_since_ms", "holders", "last_crashed", "last_exit_status", "last_success_ms", "latch", "pause", "unused", "violations", "waiters"]
     EXPECTATION_FIELD_NUMBER: _ClassVar[int]
     HELD_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    LAST_CRASHED_FIELD_NUMBER: _ClassVar[int]
     LAST_EXIT_STATUS_FIELD_NUMBER: _ClassVar[int]
     LAST_SUCCESS_MS_FIELD_NUMBER: _ClassVar[int]
     LATCH_FIELD_NUMBER: _ClassVar[int]
@@ -229,6 +230,7 @@ class Job(_message.Message):
     expectation: Expectation
     held_since_ms: int
     holders: int
+    last_crashed: bool
     last_exit_status: int
     last_success_ms: int
     latch: _latch_pb2.LatchName
@@ -236,7 +238,7 @@ class Job(_message.Message):
     unused: bool
     violations: _containers.RepeatedCompositeFieldContainer[Violation]
     waiters: int
-    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., expectation: _Optional[_Union[Expectation, _Mapping]] = ..., pause: _Optional[_Union[_latch_pb2.PauseState, _Mapping]] = ..., holders: _Optional[int] = ..., waiters: _Optional[int] = ..., held_since_ms: _Optional[int] = ..., last_success_ms: _Optional[int] = ..., last_exit_status: _Optional[int] = ..., violations: _Optional[_Iterable[_Union[Violation, _Mapping]]] = ..., unused: bool = ...) -> None: ...
+    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., expectation: _Optional[_Union[Expectation, _Mapping]] = ..., pause: _Optional[_Union[_latch_pb2.PauseState, _Mapping]] = ..., holders: _Optional[int] = ..., waiters: _Optional[int] = ..., held_since_ms: _Optional[int] = ..., last_success_ms: _Optional[int] = ..., last_exit_status: _Optional[int] = ..., violations: _Optional[_Iterable[_Union[Violation, _Mapping]]] = ..., unused: bool = ..., last_crashed: bool = ...) -> None: ...
 
 class JobChange(_message.Message):
     __slots__ = ["index"]

@@ -259,12 +259,14 @@ class GrantLeaseRequest(_message.Message):
     def __init__(self, ttl_ms: _Optional[int] = ...) -> None: ...
 
 class GrantLeaseResponse(_message.Message):
-    __slots__ = ["lease_id", "valid_for_ms"]
+    __slots__ = ["lease_id", "ticket", "valid_for_ms"]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    TICKET_FIELD_NUMBER: _ClassVar[int]
     VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
     lease_id: int
+    ticket: str
     valid_for_ms: int
-    def __init__(self, lease_id: _Optional[int] = ..., valid_for_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., valid_for_ms: _Optional[int] = ..., ticket: _Optional[str] = ...) -> None: ...
 
 class GrantVerdict(_message.Message):
     __slots__ = ["drain", "reason", "rejoin_after_ms", "request_id", "state"]
@@ -731,10 +733,12 @@ class RenewResponse(_message.Message):
     def __init__(self, valid_for_ms: _Optional[int] = ..., grants: _Optional[_Iterable[_Union[GrantVerdict, _Mapping]]] = ..., identity: _Optional[str] = ...) -> None: ...
 
 class RevokeLeaseRequest(_message.Message):
-    __slots__ = ["lease_id"]
+    __slots__ = ["crash_ticket", "lease_id"]
+    CRASH_TICKET_FIELD_NUMBER: _ClassVar[int]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    crash_ticket: str
     lease_id: int
-    def __init__(self, lease_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., crash_ticket: _Optional[str] = ...) -> None: ...
 
 class RevokeLeaseResponse(_message.Message):
     __slots__ = []
@@ -769,10 +773,11 @@ class SessionLife(_message.Message):
     def __init__(self, session_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., denied: bool = ...) -> None: ...
 
 class Term(_message.Message):
-    __slots__ = ["abandoned", "began", "chain", "drain_end", "drains", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "incomplete", "overlap_bound_ms", "preempted", "session_id", "shared", "slot", "term"]
+    __slots__ = ["abandoned", "began", "chain", "crashed", "drain_end", "drains", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "incomplete", "overlap_bound_ms", "preempted", "session_id", "shared", "slot", "term"]
     ABANDONED_FIELD_NUMBER: _ClassVar[int]
     BEGAN_FIELD_NUMBER: _ClassVar[int]
     CHAIN_FIELD_NUMBER: _ClassVar[int]
+    CRASHED_FIELD_NUMBER: _ClassVar[int]
     DRAINS_FIELD_NUMBER: _ClassVar[int]
     DRAIN_END_FIELD_NUMBER: _ClassVar[int]
     ENDED_BY_FIELD_NUMBER: _ClassVar[int]
@@ -791,6 +796,7 @@ class Term(_message.Message):
     abandoned: bool
     began: TermEdge
     chain: int
+    crashed: bool
     drain_end: DrainEnd
     drains: _containers.RepeatedCompositeFieldContainer[DrainRecord]
     ended: TermEdge
@@ -806,7 +812,7 @@ class Term(_message.Message):
     shared: bool
     slot: int
     term: int
-    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ..., shared: bool = ..., drain_end: _Optional[_Union[DrainEnd, str]] = ..., preempted: bool = ..., drains: _Optional[_Iterable[_Union[DrainRecord, _Mapping]]] = ..., incomplete: bool = ..., abandoned: bool = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ..., shared: bool = ..., drain_end: _Optional[_Union[DrainEnd, str]] = ..., preempted: bool = ..., drains: _Optional[_Iterable[_Union[DrainRecord, _Mapping]]] = ..., incomplete: bool = ..., abandoned: bool = ..., crashed: bool = ...) -> None: ...
 
 class TermEdge(_message.Message):
     __slots__ = ["cause", "index", "log_time_ms", "raft_term", "wall_time_ms"]
