@@ -97,7 +97,7 @@ public final class LatchTestServer: Sendable {
     /// settings of production work too.
     public func client(settings: LatchSettings = LatchSettings()) throws -> LatchCluster {
         var settings: LatchSettings = settings
-        (settings.tls, settings.cluster) = (nil, nil)
+        (settings.tls, settings.cluster, settings.guardSocket) = (nil, nil, nil)
         let client: LatchCluster = try LatchCluster(endpoints: [endpoint], settings: settings)
         try state.withLock { state in
             guard !state.isClosed else { throw Failure("the server is closed") }

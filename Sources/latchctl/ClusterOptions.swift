@@ -100,12 +100,17 @@ struct ClusterOptions: ParsableArguments {
     /// - Parameters:
     ///   - wait: The time to wait for a latch. A silent node must not use it up.
     ///   - workTime: The time from the last renewal to the end of the work.
+    ///   - registers: Whether a `latchctl guard` hears of the leases. All work must then be done
+    ///     by descendants, which is not so with `hold`.
     /// - Throws: `RunFailure` if the addresses cannot be used.
-    func makeCluster(wait: Duration? = nil, workTime: Duration? = nil) throws -> LatchCluster {
+    func makeCluster(
+        wait: Duration? = nil, workTime: Duration? = nil, registers: Bool = false
+    ) throws -> LatchCluster {
         var settings = LatchSettings()
         if let wait { settings.patience = min(settings.patience, wait / 2) }
         // The commands report losses and waits themselves.
         settings.isLogged = false
+        if !registers { settings.guardSocket = nil }
         settings.workTime = workTime
         settings.tls = tlsDirectory
         settings.timeout = timeout.duration

@@ -98,6 +98,9 @@ public final class LatchHold: Sendable {
     /// share a lease have different ids.
     public var sessionID: UInt64 { participation.report.sessionID }
 
+    /// The name of the lease in the report of a crash. Nil for a session, and from an older node.
+    package var ticket: String? { participation.lease.ticket?.text }
+
     /// The latch that the position and ``holderName()`` describe. A group waits for one at a time.
     package var awaitedLatch: String { participation.awaitedLatch.name }
 

@@ -39,6 +39,9 @@ public struct LatchSettings: Sendable {
     /// Whether the client logs. A program that reports every state itself turns this off.
     package var isLogged: Bool = true
 
+    /// The socket that hears of each lease. Nil if the death of this process proves nothing.
+    package var guardSocket: String? = GuardSocket.inherited
+
     /// Whether a call may take three times as long as the last write, if that exceeds ``timeout``.
     package var stretchesTimeout: Bool = false
 

@@ -159,7 +159,9 @@ final class LeasePool: Sendable {
             let validFor = min(.milliseconds(response.validForMs), KeepAliveSchedule.longest)
             return SharedLease(
                 id: response.leaseID,
-                lifetime: Lifetime(ttl: ttl, validFor: validFor, sentAt: sentAt), pool: self)
+                lifetime: Lifetime(ttl: ttl, validFor: validFor, sentAt: sentAt), pool: self,
+                ticket: CrashTicket(
+                    registering: response.ticket, at: self.calls.settings.guardSocket))
         }
     }
 

@@ -28,6 +28,7 @@ final class SharedLease: Sendable {
     let id: UInt64
     /// Nil for a real lease.
     let session: JoinedSession?
+    let ticket: CrashTicket?
     let schedule: KeepAliveSchedule
     let calls: Calls
     let keeper: SessionKeeper
@@ -38,7 +39,11 @@ final class SharedLease: Sendable {
     private let timeAlarm = Alarm()
     private let releaseAlarm = Alarm()
 
-    init(id: UInt64, lifetime: Lifetime, pool: LeasePool, session: JoinedSession? = nil) {
+    init(
+        id: UInt64, lifetime: Lifetime, pool: LeasePool, session: JoinedSession? = nil,
+        ticket: CrashTicket? = nil
+    ) {
+        self.ticket = ticket
         self.session = session
         self.id = id
         self.pool = pool
@@ -93,7 +98,10 @@ final class SharedLease: Sendable {
                 state.rules.lifetime.isOver && (state.running != nil || !state.isClosed)
             )
         }
-        if isOver { close() }
+        if isOver {
+            ticket?.noteEnd()
+            close()
+        }
         for (member, notice) in told { member.react(to: notice) }
         if isSooner { timeAlarm.ring() }
         if hasDue { releaseAlarm.ring() }
@@ -270,8 +278,11 @@ final class SharedLease: Sendable {
         let response = try? await calls.perform(calls.planToLeave(within: timeout)) {
             try await $0.latches.revokeLease(message, options: $0.options)
         }
-        // The node now ends the WatchLease stream, and that closes the lease.
-        if response != nil { await state.withLock { $0.running }?.wait(atMost: timeout) }
+        if response != nil {
+            ticket?.noteEnd()
+            // The node now ends the WatchLease stream, and that closes the lease.
+            await state.withLock { $0.running }?.wait(atMost: timeout)
+        }
         close()
     }
 
