@@ -1,7 +1,7 @@
 import CLatchProcess
 import Foundation
 
-/// The connection of latchctl to the guard: the process and two pipes.
+/// The connection of latchctl to the guard: the process and three pipes.
 final class GuardLink {
     /// The reports of the guard. The sequence ends with the guard or with this link.
     let reports: AsyncStream<GuardReport>
@@ -10,57 +10,79 @@ final class GuardLink {
     let pid: Int32
     private let control: Int32
     private let output: AsyncStream<GuardReport>.Continuation
-    private let sharesGroup: Bool
+    /// See ``Vigil/pipe``. With its own reading end, the write cannot fail.
+    private let vigil: (read: Int32, write: Int32)
+    let sharesGroup: Bool
+    let ticket: String
     private var isCollected = false
 
     /// Starts a guard, which starts the command.
     ///
     /// - Parameters:
+    ///   - deadline: With ``GuardProcess/Setup/noGrant``, the guard waits for ``begin(_:)``.
     ///   - sharesGroup: Whether the command runs in the process group of this process.
     ///   - environment: The variables to add to the environment of this process.
     ///   - signals: The state in which the command starts.
     ///   - isRehearsal: Whether the guard only checks the command. See ``Rehearsal``.
+    ///   - ticket: See ``Vigil/ticket``.
     ///   - program: The path of latchctl.
     /// - Throws: ``RunFailure``. No process was started then.
     init(
         timing: GuardTiming, deadline: BootTime, sharesGroup: Bool, jeopardyCommand: [String],
         command: [UnsafeMutablePointer<CChar>], environment: [String: String],
-        signals: SignalState, isRehearsal: Bool = false, program: String = ownProgram
+        signals: SignalState, isRehearsal: Bool = false, ticket: String = "",
+        program: String = ownProgram
     ) throws(RunFailure) {
+        // The descriptors to close after an error.
+        var own: [Int32] = []
+        defer { for descriptor in own { close(descriptor) } }
         let orders = try Self.pipe()
         defer { close(orders.read) }
-        let answers: (read: Int32, write: Int32)
-        do {
-            answers = try Self.pipe()
-        } catch {
-            close(orders.write)
-            throw error
-        }
+        own.append(orders.write)
+        let answers = try Self.pipe()
         defer { close(answers.write) }
+        own.append(answers.read)
+        let vigil = try Self.pipe()
+        own += [vigil.read, vigil.write]
         let arguments = GuardProcess.Setup(
             control: orders.read, report: answers.write, timing: timing, deadline: deadline,
             sharesGroup: sharesGroup, signals: signals,
             jeopardyCommand: jeopardyCommand.map(cString),
-            command: command, isRehearsal: isRehearsal
+            command: command, isRehearsal: isRehearsal,
+            vigil: Vigil(pipe: vigil.read, ticket: ticket)
         ).arguments
         defer { for text in arguments.dropLast(command.count) { text.deallocate() } }
         let (pid, error) = Spawn(
-            path: program, arguments: arguments, kept: [orders.read, answers.write],
+            path: program, arguments: arguments, kept: [orders.read, answers.write, vigil.read],
             signals: SignalState(ignored: signals.ignored, blocked: .max),
             leadsGroup: !sharesGroup, environment: environment
         ).start()
         guard error == 0 else {
-            close(orders.write)
-            close(answers.read)
             throw RunFailure(
                 "cannot start the guard of the command (\(program))", errno: error)
         }
+        own = []
         self.pid = pid
+        self.vigil = vigil
+        self.ticket = ticket
         self.sharesGroup = sharesGroup
         control = orders.write
         // If the guard is stopped, a full pipe must not block latchctl.
         _ = fcntl(control, F_SETFL, O_NONBLOCK)
         (reports, output) = Self.read(answers.read)
+    }
+
+    /// Whether the guard still reads orders.
+    var isListening: Bool {
+        var source: pollfd = pollfd(fd: control, events: 0, revents: 0)
+        return poll(&source, 1, 0) == 0
+    }
+
+    /// Lets a waiting guard start the command. The pipe is empty, so it takes all lines at once.
+    func begin(_ grant: RunGrant) {
+        let variables: String = grant.variables.map { "\($0.key)=\($0.value)\n" }.joined()
+        let lines: [UInt8] = Array("\(variables)\(GuardOrder.deadline(grant.deadline).line)\n".utf8)
+        _ = write(control, lines, lines.count)
     }
 
     /// Sends an order to the guard. The order is lost if the guard is gone or the pipe is full.
@@ -98,7 +120,8 @@ final class GuardLink {
 
     /// Kills the guard if it still runs, and collects it. The sequence of reports ends.
     func end() {
-        close(control)
+        _ = write(vigil.write, [0] as [UInt8], 1)
+        for descriptor in [vigil.read, vigil.write, control] { close(descriptor) }
         if !isCollected {
             // A keeper collects its guard first, which would otherwise be left to process 1.
             var state: siginfo_t = siginfo_t()

@@ -12,22 +12,6 @@ package final class GuardProcess {
     /// The first argument of this mode. ``Setup`` reads the others.
     package static let mode = "__guard"
 
-    /// The settings from latchctl, passed as arguments.
-    struct Setup {
-        var control: Int32
-        var report: Int32
-        var timing: GuardTiming
-        var deadline: BootTime
-        /// Whether guard and command stay in the process group of latchctl, under a ``Keeper``.
-        var sharesGroup: Bool
-        var signals: SignalState
-        /// The words of the command to run in jeopardy. May be empty.
-        var jeopardyCommand: [UnsafeMutablePointer<CChar>]
-        var command: [UnsafeMutablePointer<CChar>]
-        /// See ``Rehearsal``.
-        var isRehearsal: Bool = false
-    }
-
     private let setup: Setup
     private let timer: Int32
     private let signals: Int32
@@ -56,7 +40,10 @@ package final class GuardProcess {
         _ = latchd_set_name("latchctl-guard")
         do {
             try GuardProcess(setup).run()
-            exit(0)
+            // The keeper has the vigil then.
+            if setup.sharesGroup { _exit(0) }
+            setup.hangUp()
+            setup.vigil.keep()
         } catch {
             // The command was not started.
             error.write(to: setup.report)
@@ -69,7 +56,7 @@ package final class GuardProcess {
     private init(_ setup: Setup) throws(GuardReport) {
         self.setup = setup
         core = GuardCore(timing: setup.timing, deadline: setup.deadline)
-        for descriptor in [setup.control, setup.report] {
+        for descriptor in [setup.control, setup.report, setup.vigil.pipe] {
             _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
         }
         // If SIGCHLD is ignored, the kernel collects the children itself and sends no signal.
@@ -104,6 +91,10 @@ package final class GuardProcess {
             _ = latchd_signal_at_parents_death(SIGCONT)
             guard latchd_become_subreaper() == 0 else { throw .failed(.orphans, errno: errno) }
         }
+        if setup.deadline == Setup.noGrant {
+            guard let deadline: BootTime = awaitGrant() else { return }
+            core = GuardCore(timing: setup.timing, deadline: deadline)
+        }
         try start()
         while !isFinished {
             let due: BootTime = core.wake(after: .now)
@@ -115,7 +106,32 @@ package final class GuardProcess {
             step(.tick)
             for number in relay.takeDue(at: .now) { signalSharedGroup(number) }
         }
-        if !isControlOpen { DeadlineFile.removeInherited() }
+    }
+
+    /// Sets the variables of the grant, and returns its deadline. Nil if no grant will come.
+    private func awaitGrant() -> BootTime? {
+        while true {
+            var sources: [pollfd] = [keeper, setup.control].map {
+                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
+            }
+            guard poll(&sources, 2, -1) > 0 else { continue }
+            // One byte at a time leaves the later orders in the pipe.
+            var byte: UInt8 = 0
+            if sources[0].revents != 0 {
+                if read(keeper, &byte, 1) == 0 { outliveKeeper() }
+                continue
+            }
+            guard read(setup.control, &byte, 1) == 1 else { return nil }
+            guard let line: String = lines.append([byte]).first else { continue }
+            if case .deadline(let moment)? = GuardOrder(line: line) { return moment }
+            guard putenv(cString(line)) == 0 else { return nil }
+        }
+    }
+
+    private func outliveKeeper() -> Never {
+        Keeper.killAll()
+        setup.hangUp()
+        setup.vigil.keep()
     }
 
     private func start() throws(GuardReport) {
@@ -127,28 +143,22 @@ package final class GuardProcess {
         }
         // The command has missed the signals so far, so they must be passed on.
         while latchd_next_signal(signals) != 0 {}
-        let (pid, error) = spawn(
-            setup.command, report: setup.report, leadsGroup: !setup.sharesGroup)
-        guard error == 0 else { throw .failed(.command, errno: error) }
+        let (pid, gate): (Int32, Int32) = try trampoline(to: setup.command, report: setup.report)
+            .split(blocking: setup.signals.blocked, leadsGroup: !setup.sharesGroup)
+        defer { close(gate) }
         command = pid
         // If this fails, the trampoline's request to the kernel remains.
         _ = latchd_kill_at_own_end(-pid)
         if setup.sharesGroup { _ = latchd_kill_at_own_end(pid) }
         step(.commandStarted)
         tell(.started(pid))
+        _ = write(gate, [0] as [UInt8], 1)
     }
 
-    private func spawn(
-        _ words: [UnsafeMutablePointer<CChar>], report: Int32 = -1, leadsGroup: Bool = true
-    ) -> (pid: Int32, error: Int32) {
-        let trampoline = Trampoline(
+    private func trampoline(to words: [UnsafeMutablePointer<CChar>], report: Int32) -> Trampoline {
+        Trampoline(
             guardID: getpid(), latestStart: core.latestStart, report: report,
             command: words, isRehearsal: setup.isRehearsal)
-        let kept = report >= 0 ? [report] : []
-        return Spawn(
-            path: ownProgram, arguments: trampoline.arguments, kept: kept, signals: setup.signals,
-            leadsGroup: leadsGroup
-        ).start()
     }
 
     /// Waits until the timer fires, a signal comes, or latchctl or the keeper sends something.
@@ -175,7 +185,7 @@ package final class GuardProcess {
         }
         var number: UInt8 = 0
         while keeper >= 0, case let count = read(keeper, &number, 1), count >= 0 {
-            if count == 0 { Keeper.killAllAndExit(setup) }
+            if count == 0 { outliveKeeper() }
             relay.keeperGot(Int32(number), at: .now)
         }
     }
@@ -287,8 +297,12 @@ package final class GuardProcess {
     /// SIGTERM.
     private func signalAll(_ number: Int32) {
         let numbers = number == SIGTERM ? [SIGTERM, SIGCONT] : [number]
+        // The successor of a dead latchctl waits, and the search costs time for every process of
+        // the machine. Look before the signal, while the tree stands still.
+        let isOneGroup: Bool = !isControlOpen && isAllInCommandsGroup()
         // The group first: this takes one call and misses no process of the group.
         for number in numbers { signalGroup(number) }
+        if isOneGroup { return }
         let group: Int32 = getpgrp()
         let told: BootTime? = core.isEndingLeftovers ? groupTerminatedAt : nil
         look { [command, core] () throws(Descendants.Unreadable) in
@@ -297,6 +311,21 @@ package final class GuardProcess {
                 $0.group == command || ($0.group == group && told.map($0.existed) == true)
             }
         }
+    }
+
+    /// Whether a short walk finds only processes of the command's group. One that it misses still
+    /// gets SIGKILL.
+    private func isAllInCommandsGroup() -> Bool {
+        var rest: [Int32] = [getpid()]
+        for count in 0..<32 {
+            // A kernel without lists of children does not even show the command.
+            guard let pid: Int32 = rest.popLast() else { return count > 1 }
+            guard let children: [Int32] = try? Children.listed(of: pid),
+                children.allSatisfy({ getpgid($0) == command })
+            else { return false }
+            rest += children
+        }
+        return false
     }
 
     private func killAll() {
@@ -346,7 +375,11 @@ package final class GuardProcess {
     private func startJeopardyCommand() {
         guard !setup.jeopardyCommand.isEmpty else { return }
         setenv("LATCHD_EVENT", "jeopardy", 1)
-        jeopardyCommands.insert(spawn(setup.jeopardyCommand).pid)
+        // A fork would copy the pipes whose end kills the command.
+        let first: Trampoline = trampoline(to: setup.jeopardyCommand, report: -1)
+        let spawn: Spawn = Spawn(
+            path: ownProgram, arguments: first.arguments, signals: setup.signals)
+        jeopardyCommands.insert(spawn.start().pid)
         unsetenv("LATCHD_EVENT")
     }
 

@@ -89,7 +89,7 @@ enum GuardNeed: String, CaseIterable, Sendable {
         case .signals: "be told of the end of processes (signalfd)"
         case .processes: "read /proc"
         case .descriptors: "open a process (pidfd_open)"
-        case .command: "start a process (posix_spawn)"
+        case .command: "start a process for the command (fork)"
         case .keeper: "start a process (fork)"
         }
     }

@@ -44,7 +44,7 @@ enum Keeper {
     private static func keep(
         _ child: Int32, _ setup: GuardProcess.Setup, signals: Int32, pipe: Int32
     ) -> Never {
-        close(setup.report)
+        setup.hangUp()
         guard setsid() >= 0 else { _exit(RunExit.failure) }
         _ = fcntl(pipe, F_SETFL, O_NONBLOCK)
         _ = write(pipe, [0] as [UInt8], 1)
@@ -58,21 +58,19 @@ enum Keeper {
             guard waitid(P_PID, id_t(child), &state, WEXITED | WSTOPPED | WNOHANG) == 0,
                 state.si_signo == SIGCHLD
             else { continue }
-            if state.si_code == Int32(CLD_EXITED), !Children.collectEnded() { _exit(0) }
-            if state.si_code != Int32(CLD_STOPPED) { killAllAndExit(setup) }
+            if state.si_code != Int32(CLD_STOPPED) {
+                killAll()
+                setup.vigil.keep()
+            }
             kill(child, SIGCONT)
         }
     }
 
-    /// The reaction of keeper and guard to the death of the other one.
-    static func killAllAndExit(_ setup: GuardProcess.Setup) -> Never {
+    /// The reaction of keeper and guard to the end of the other one. No process is left after it.
+    static func killAll() {
         while Children.collectEnded() {
             try? Children.killDescendants()
             usleep(1_000)
         }
-        // A latchctl that lives still needs the file.
-        var control: pollfd = pollfd(fd: setup.control, events: 0, revents: 0)
-        if poll(&control, 1, 200) > 0 { DeadlineFile.removeInherited() }
-        _exit(RunExit.failure)
     }
 }

@@ -62,6 +62,8 @@ package struct RunRules: Sendable {
     package var maxTime: Duration?
     /// `--kill-mode mixed`.
     package var sparesChildren: Bool = false
+    /// Whether a killed latchctl keeps its latch until the lease expires.
+    package var holdsIfKilled: Bool = false
     /// `--slots`.
     package var slots: Int = 1
     /// `--min-interval`. Zero: none.

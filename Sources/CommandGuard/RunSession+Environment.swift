@@ -2,17 +2,26 @@ import Foundation
 import LatchClient
 import LatchConsole
 
+extension RunGrant {
+    /// The command's variables that depend on the grant.
+    var variables: [String: String] {
+        let tokens: String = parts.map { String($0.fencingToken) }.joined(separator: " ")
+        return [
+            "LATCHD_FENCING_TOKEN": String(fencingToken), "LATCHD_FENCING_TOKENS": tokens,
+            "LATCHD_TERM": String(term), "LATCHD_SLOT": String(slot),
+        ]
+    }
+}
+
 extension RunSession.Plan {
     /// Returns the variables that the command gets. All are always set, because a `latchctl run`
     /// around this one may have set them too.
-    func variables(_ grant: RunGrant, deadlineFile: String?) -> [String: String] {
-        let tokens = grant.parts.map { String($0.fencingToken) }.joined(separator: " ")
+    func variables(_ grant: RunGrant?, deadlineFile: String?) -> [String: String] {
+        let known: [String: String] = environment.merging(grant?.variables ?? [:]) { $1 }
         let slots = rules.mode.isShared ? LatchCluster.slotCounts.upperBound : rules.slots
-        return environment.merging([
+        return known.merging([
             "LATCHD_LATCH": name, "LATCHD_NAMESPACE": namespace, "LATCHD_PARTICIPANT": participant,
-            "LATCHD_FENCING_TOKEN": String(grant.fencingToken), "LATCHD_FENCING_TOKENS": tokens,
             "LATCHD_MODE": rules.mode.isShared ? "shared" : "exclusive",
-            "LATCHD_TERM": String(grant.term), "LATCHD_SLOT": String(grant.slot),
             "LATCHD_SLOTS": String(slots), DeadlineFile.variable: deadlineFile ?? "",
         ]) { $1 }
     }

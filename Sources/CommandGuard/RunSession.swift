@@ -217,7 +217,8 @@ package final class RunSession {
         var end = await follow()
         ticking.cancel()
         joining.cancel()
-        link.take()?.end()
+        // The guard stays until the release is over, because latchctl may still be killed.
+        defer { link.take()?.end() }
         terminal.take()?.reclaim()
         if end == .notInTime {
             end = await endWait(joining)
@@ -283,6 +284,10 @@ package final class RunSession {
         where event.attempt == attempt || event.attempt == Self.anyAttempt {
             link?.keepRunning()
             if collectsOrphans(at: event) { continue }
+            // A waiter's guard reports its death, and saves time at the grant.
+            if case .queued = event.input, !core.wasGranted, !plan.rules.isOnlyIfFree {
+                link = try? readyGuard(sharesGroup: Terminal() != nil)
+            }
             var open = core.handle(event.input, at: .now)[...]
             while let action = open.popFirst() {
                 if case .finish(let end) = action { return end }
@@ -310,10 +315,15 @@ package final class RunSession {
         return []
     }
 
+    private func readyGuard(sharesGroup: Bool) throws(RunFailure) -> GuardLink {
+        let old: GuardLink? = link.take()
+        let ticket: String? = plan.rules.holdsIfKilled ? nil : held.current?.ticket
+        return try plan.readyGuard(
+            old, ticket: ticket ?? "", sharesGroup: sharesGroup, deadlineFile: file?.path)
+    }
+
     private func start(_ grant: RunGrant) -> [RunCore.Input] {
-        var timing: GuardTiming = plan.rules.budget.timing
-        timing.maxTime = plan.rules.maxTime
-        timing.sparesChildren = plan.rules.sparesChildren
+        let timing: GuardTiming = plan.guardTiming
         // After a pause the next tick would kill the guard before it can say that it is late.
         guard BootTime.now < grant.deadline - timing.margin - timing.killGrace else {
             return [.report(.late), .report(.gone)]
@@ -322,12 +332,8 @@ package final class RunSession {
         // A terminal knows a job by its process group, so there the command stays in the caller's.
         terminal = Terminal()
         do {
-            plan.inherited.closeOthersOnExec()
-            let link = try GuardLink(
-                timing: timing, deadline: grant.deadline,
-                sharesGroup: terminal != nil, jeopardyCommand: plan.jeopardyCommand,
-                command: plan.command, environment: plan.variables(grant, deadlineFile: file?.path),
-                signals: .inherited)
+            let link: GuardLink = try readyGuard(sharesGroup: terminal != nil)
+            link.begin(grant)
             self.link = link
             let number = attempt
             Task { [output, reports = link.reports] in

@@ -26,6 +26,28 @@ package struct Trampoline {
         trampoline.run()
     }
 
+    /// Runs in a copy of the guard, which is quicker than a new start of this program. The guard
+    /// has one thread, and already ignores the signals that the command must ignore.
+    ///
+    /// - Returns: The new process, which waits for a byte in the pipe `gate`.
+    func split(blocking: UInt64, leadsGroup: Bool) throws(GuardReport) -> (pid: Int32, gate: Int32)
+    {
+        var ends: [Int32] = [0, 0]
+        guard latchd_pipe(&ends) == 0 else { throw .failed(.command, errno: errno) }
+        let child: Int32 = latchd_fork()
+        guard child >= 0 else { throw .failed(.command, errno: errno) }
+        close(ends[child == 0 ? 1 : 0])
+        if child > 0 {
+            if leadsGroup, setpgid(child, child) != 0 { throw .failed(.command, errno: errno) }
+            return (child, ends[1])
+        }
+        var byte: UInt8 = 0
+        guard read(ends[0], &byte, 1) == 1 else { _exit(RunExit.failure) }
+        var blocked: sigset_t = SignalState.set(blocking)
+        sigprocmask(SIG_SETMASK, &blocked, nil)
+        run()
+    }
+
     private func run() -> Never {
         // If the guard is killed, the kernel kills the command.
         _ = latchd_signal_at_parents_death(SIGKILL)

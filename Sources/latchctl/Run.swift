@@ -13,7 +13,7 @@ struct Run: AsyncParsableCommand {
             renews its lease while the command runs, and leaves the latch at the end. If the latch is lost, all \
             processes of the command get SIGTERM and then SIGKILL. They end before another participant can hold the \
             latch. A second process, the guard, does this too, even if latchctl is stopped \
-            or killed.
+            or killed. If latchctl is killed, the guard then releases the latch.
 
             The command gets these environment variables: LATCHD_LATCH, LATCHD_NAMESPACE, LATCHD_PARTICIPANT, \
             LATCHD_TERM, LATCHCTL_ENDPOINTS, LATCHD_FENCING_TOKEN (send it to the protected resource, which must \
@@ -104,6 +104,9 @@ struct Run: AsyncParsableCommand {
             valueName: "mode"))
     var killMode: KillMode = .group
 
+    @Flag(help: "If latchctl is killed, keep the latch for the rest of the TTL, for remote work.")
+    var holdIfKilled: Bool = false
+
     @Option(
         help: ArgumentHelp(
             "End the command this long after its start, and exit with 118. 1ms to 400d. Default: no limit.",
@@ -170,6 +173,7 @@ struct Run: AsyncParsableCommand {
         rules.mode.isExtra = extra
         if !extra { rules.minimumInterval = minInterval?.duration ?? .zero }
         rules.sparesChildren = killMode == .mixed
+        rules.holdsIfKilled = holdIfKilled
         // No other machine stands in for an extra run.
         rules.conflictCode = extra && conflictExitCode == 0 ? nil : conflictExitCode
         return rules
@@ -237,7 +241,8 @@ struct Run: AsyncParsableCommand {
                 ],
                 isQuiet: quiet, inherited: inherited, explain: explain)
             let cluster = try cluster.makeCluster(
-                wait: rules.isOnlyIfFree ? nil : wait?.duration, workTime: budget.untilTerm)
+                wait: rules.isOnlyIfFree ? nil : wait?.duration, workTime: budget.untilTerm,
+                registers: !holdIfKilled)
             let code = try await RunSession(plan, cluster: cluster).run()
             await cluster.shutdown()
             return code

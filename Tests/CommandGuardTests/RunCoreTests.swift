@@ -356,7 +356,7 @@ struct RunCoreTests {
             Issue.record("not failed")
             return
         }
-        for word in ["posix_spawn", "Resource temporarily unavailable", "ulimit -u"] {
+        for word in ["fork", "Resource temporarily unavailable", "ulimit -u"] {
             #expect(reason.contains(word), "\(reason)")
         }
         #expect(end.code == RunExit.failure)

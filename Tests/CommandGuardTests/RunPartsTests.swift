@@ -119,10 +119,12 @@ struct RunPartsTests {
                 sparesChildren: true),
             deadline: BootTime(nanoseconds: 99), sharesGroup: true,
             signals: SignalState(ignored: .max, blocked: 5),
-            jeopardyCommand: ["j", "k"].map(cString), command: ["c", "", "d"].map(cString))
+            jeopardyCommand: ["j", "k"].map(cString), command: ["c", "", "d"].map(cString),
+            vigil: Vigil(pipe: 7, ticket: "a.1"))
         let read = try #require(GuardProcess.Setup(setup.arguments))
         #expect(read.control == 5 && read.report == 6 && read.timing == setup.timing)
         #expect(read.deadline == setup.deadline)
+        #expect(read.vigil.pipe == 7 && read.vigil.ticket == "a.1")
         #expect(read.sharesGroup && read.signals.ignored == .max && read.signals.blocked == 5)
         #expect(read.jeopardyCommand.map { String(cString: $0) } == ["j", "k"])
         #expect(read.command.map { String(cString: $0) } == ["c", "", "d"])

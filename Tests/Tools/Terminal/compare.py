@@ -75,10 +75,7 @@ def compare(scene, nodes, name, brief=5):
         compare(scene, nodes, name, 3 * brief)
         return
     expect(f"latchctl gives {found} instead of {expected}", found == expected)
-    if scene.stays_held:
-        expect("the latch is free, although nobody could release it", not tool.is_free())
-    else:
-        until("the release of the latch", PATIENCE, tool.is_free)
+    until("the release of the latch", PATIENCE, tool.is_free)
 
 
 def main():

@@ -102,8 +102,6 @@ class Scene:
     statuses: str | None = None
     # The notes in a scene of the guarantee, which flock does not give.
     notes: str | None = None
-    # A killed latchctl cannot release. After any other scene the latch must be free.
-    stays_held: bool = False
     # So many command lines must keep a `$BRIEF` lease. If a stall ends it, the scene gets a longer one.
     timely: int = 0
 
@@ -141,7 +139,7 @@ SCENES = [
     Scene("setsid -w $LOCK work", [ready, CTRL_C, prompt, go]),
     Scene("timeout 600 $LOCK work", [ready, send(signal.SIGALRM, "timeout"), prompt]),
     Scene("bash script work", [ready, to_job(SIGINT), prompt]),
-    Scene("$LOCK work", [ready, to_job(SIGKILL), prompt], stays_held=True),
+    Scene("$LOCK work", [ready, to_job(SIGKILL), prompt]),
 
     # Streams, and what else a command inherits
     Scene("$LOCK sh -c 'note ready; cat >> notes'", [ready, "a\n", CTRL_D, prompt]),
@@ -184,12 +182,12 @@ SCENES = [
     Scene("call $LOCK work", [ready, send(SIGTERM, "latchctl"), prompt], "0", "ready,returncode 143"),
     Scene("$LOCK work", [ready, send(SIGTERM, "latchctl", "lease-keeper", "lease-guard"), prompt], "143", "ready"),
     Scene("$LOCK timeout 600 work", [ready, CTRL_C, prompt], "130", "ready"),
-    Scene("$LOCK tough", [ready, to_job(SIGKILL), prompt], "137", "ready", stays_held=True),
-    *(Scene("C=tough sh -c '$LOCK $C; exit $?'", [ready, pkill(SIGKILL, word), prompt], "137", "ready", stays_held=True)
+    Scene("$LOCK tough", [ready, to_job(SIGKILL), prompt], "137", "ready"),
+    *(Scene("C=tough sh -c '$LOCK $C; exit $?'", [ready, pkill(SIGKILL, word), prompt], "137", "ready")
       for word in ("latch", "tough")),
     Scene("$LOCK work", [ready, pkill(SIGTERM, "latch"), prompt], "143", "ready"),
     Scene("setsid -w call $LOCK work", [ready, send(SIGINT, "latchctl"), prompt], "0", "ready,returncode 130"),
-    *(Scene("bash script tough", [ready, send(SIGKILL, *names), prompt], "0", f"next {code},ready", stays_held=code == 137)
+    *(Scene("bash script tough", [ready, send(SIGKILL, *names), prompt], "0", f"next {code},ready")
       for code, *names in [
         (137, "latchctl"), (125, "lease-keeper"), (125, "lease-guard"), (137, "latchctl", "lease-keeper"),
         (137, "latchctl", "lease-guard")]),
