@@ -86,6 +86,28 @@ enum Children {
         return found.joined(separator: ", ") + (rest.isEmpty ? "" : " and more")
     }
 
+    /// Returns the children of any process, and none if it is gone. A child may be missing if
+    /// another one is collected during the call.
+    ///
+    /// - Throws: ``Descendants/Unreadable``, also for a hidden process.
+    static func listed(of parent: Int32) throws(Descendants.Unreadable) -> [Int32] {
+        let threads: [Int32]
+        do {
+            threads = try Descendants.numbers(in: "/proc/\(parent)/task")
+        } catch {
+            if Foundation.kill(parent, 0) != 0, errno == ESRCH { return [] }
+            throw error
+        }
+        var pids: [Int32] = []
+        for thread in threads {
+            let path: String = "/proc/\(parent)/task/\(thread)/children"
+            let text: [UInt8] = try Descendants.contents(of: path) ?? []
+            pids += text.split(separator: UInt8(ascii: " "))
+                .compactMap { Int32(String(decoding: $0, as: UTF8.self)) }
+        }
+        return pids
+    }
+
     /// Returns all children, also those that have ended and are not collected. A child may be
     /// missing if another one ends during the call.
     private static func all() throws(Descendants.Unreadable) -> [Int32] {

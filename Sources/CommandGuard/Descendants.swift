@@ -135,7 +135,17 @@ struct Descendants {
         return numbers
     }
 
-    private static func entry(of pid: Int32) throws(Unreadable) -> Entry? {
+    /// Returns the rest of the line that begins with `key`, in a file below `/proc`.
+    static func words(after key: String, in file: String) -> [String] {
+        let text: [UInt8] = (try? contents(of: "/proc/\(file)")) ?? []
+        let line: ArraySlice<UInt8> =
+            text.split(separator: 10).first { $0.starts(with: key.utf8) } ?? []
+        return line.dropFirst(key.utf8.count).split { $0 == 32 || $0 == 9 }
+            .map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// Nil if the process is gone or hidden.
+    static func entry(of pid: Int32) throws(Unreadable) -> Entry? {
         guard let line = try contents(of: "/proc/\(pid)/stat") else { return nil }
         return parse(line[...])
     }

@@ -7,12 +7,16 @@ package struct SignalState: Sendable {
     var blocked: UInt64 = 0
 
     /// The state in which the caller has started this process. Read it before any library runs.
+    static let original: SignalState = SignalState(
+        ignored: mask("SigIgn:", of: "self"), blocked: mask("SigBlk:", of: "self"))
+
+    /// The state for the command of `latchctl run`. Its first use reads ``original``.
     package static let inherited: SignalState = {
         // The command must hear a loss. Such a mask usually comes from a worker thread by mistake.
-        let blocked: UInt64 = SignalState.mask("SigBlk:", of: "self")
+        let blocked: UInt64 = original.blocked
         // systemd ignores SIGPIPE in every service, which breaks the pipelines of a script.
         return SignalState(
-            ignored: SignalState.mask("SigIgn:", of: "self") & ~bit(SIGCHLD) & ~bit(SIGPIPE),
+            ignored: original.ignored & ~bit(SIGCHLD) & ~bit(SIGPIPE),
             blocked: blocked & bit(SIGTERM) == 0 ? blocked : 0)
     }()
 
@@ -21,10 +25,8 @@ package struct SignalState: Sendable {
     }
 
     private static func mask(_ key: String, of process: String) -> UInt64 {
-        let status: [UInt8] = (try? Descendants.contents(of: "/proc/\(process)/status")) ?? []
-        let line: ArraySlice<UInt8> =
-            status.split(separator: 10).first { $0.starts(with: key.utf8) } ?? []
-        return UInt64(String(decoding: line.suffix(16), as: UTF8.self), radix: 16) ?? 0
+        let digits: String = Descendants.words(after: key, in: "\(process)/status").first ?? ""
+        return UInt64(digits.suffix(16), radix: 16) ?? 0
     }
 
     static func bit(_ number: Int32) -> UInt64 { 1 &<< UInt64(number - 1) }

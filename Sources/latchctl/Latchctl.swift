@@ -18,15 +18,15 @@ struct Latchctl: AsyncParsableCommand {
             Exit codes: 0 done, 1 the cluster refused or did not answer, or an answer was lost, 2 status: no leader \
             or no quorum, doctor: a warning, check: a violation, 3 hold: the latch was lost, 4 no such latch, \
             participant or expectation, 64 wrong usage, 78 config check: a file is wrong, 125 /proc is missing, 130 \
-            interrupted twice. latchctl run has its own codes: see latchctl help run.
+            interrupted twice. latchctl run and latchctl guard have their own codes: see their help.
 
             Only a terminal gets colours. NO_COLOR=1 turns them off.
             """,
         version: "latchctl \(latchctlVersion)",
         subcommands: [
-            Run.self, Hold.self, Get.self, List.self, Watch.self, Queue.self, History.self,
-            Why.self, Evict.self, Handover.self, Delete.self, Expect.self, Check.self, Pause.self,
-            Resume.self, Status.self, Members.self,
+            Run.self, Guard.self, Hold.self, Get.self, List.self, Watch.self, Queue.self,
+            History.self, Why.self, Evict.self, Handover.self, Delete.self, Expect.self, Check.self,
+            Pause.self, Resume.self, Status.self, Members.self,
             Upgrade.self, Backup.self, Doctor.self, Init.self, Config.self, Cert.self,
             Access.self,
         ])

@@ -115,3 +115,21 @@ def run_of_a_server(stage):
         stage.await_file(f"{name}.task")
         process.terminate()
         expect(f"only mixed spares the task: {name}", ("finished" in ended(process)) == bool(options))
+
+
+@row("latchctl guard", "the guarded job has succeeded", Way.LAST)
+def guard_of_a_holder_that_vanishes(stage):
+    (stage.folder / "job.py").write_text(
+        "import os, socket, sys\nguard = socket.socket(socket.AF_UNIX)\nguard.connect(os.environ['LATCHD_GUARD'])\n"
+        "guard.sendall(f'{os.getpid()} {sys.argv[1]}\\n'.encode())\nprint(guard.recv(100))\n")
+    for is_released in True, False:
+        lease = stage.call("LatchService/GrantLease", ttlMs=3_600_000)
+        key = {"leaseId": lease["leaseId"], "requestId": 1}
+        stage.call("LatchService/PollAcquire", pollMs=0, acquire={
+            **key, "latch": {"namespace": "default", "name": "guarded"}, "participant": "worker"})
+        if is_released:
+            stage.call("LatchService/Release", **key, exitStatus=0)
+        stage.type(f"latchctl guard -- python3 job.py {lease['ticket']}", says="ok")
+        if not is_released:
+            until("the crash in the history", PATIENCE, lambda: last_term(stage, "guarded").get("crashed"))
+        expect("only a release is a success", is_success(stage, "guarded") == is_released)

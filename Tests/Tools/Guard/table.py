@@ -1,0 +1,1 @@
+../Greens/table.py

@@ -1,0 +1,1 @@
+../Terminal/terminal.py
