@@ -312,6 +312,7 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 		c.startSurvey()
 	case p.lease != nil && failure.status.EndsLease():
 		p.lease.end(failure)
+		p.lease.ticket.end()
 	}
 	if (failure.passing || p.isStubborn) && !a.isOvertaken && !a.hasLost {
 		c.blame(a.node, a.conn, a.sentAt, failure)

@@ -26,6 +26,7 @@ type lease struct {
 	timer    *time.Timer
 	wakeAt   instant
 	attempts map[*attempt]struct{}
+	ticket   ticket
 }
 
 // A pool has the lease for the new participants of one TTL.
@@ -119,6 +120,9 @@ func (c *Client) grantLease(into *pool, ttl time.Duration) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		into.lease, err = c.startLease(a, &lease{id: response.LeaseId}, ttl, response.ValidForMs, a.sentAt)
+		if err == nil {
+			into.lease.ticket.register(response.Ticket)
+		}
 		return err
 	})
 	if err == nil {
@@ -202,6 +206,7 @@ func (l *lease) settle() {
 	c := l.c
 	if l.core.IsOver && l.over == nil {
 		l.over = errEnded()
+		l.ticket.end()
 	}
 	for _, m := range l.core.Changed() {
 		m.Owner.(*place).settle()
@@ -220,6 +225,7 @@ func (l *lease) settle() {
 		}
 		l.timer.Stop()
 		l.stop()
+		l.ticket.expire(l.core.TTL)
 	}
 }
 
@@ -276,7 +282,11 @@ func (l *lease) farewell() (calls []func(context.Context)) {
 
 // revoke tries for a second. Without an answer the lease expires.
 func (l *lease) revoke(ctx context.Context) {
-	_ = l.c.call(ctx, l.newPlan(l.c.releasing, l.c.closeTime), l.sendEnd)
+	if l.c.call(ctx, l.newPlan(l.c.releasing, l.c.closeTime), l.sendEnd) == nil {
+		l.c.mu.lock(true)
+		defer l.c.mu.Unlock()
+		l.ticket.end()
+	}
 }
 
 func (l *lease) sendEnd(a *attempt) (err error) {

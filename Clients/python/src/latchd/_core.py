@@ -35,6 +35,7 @@ from ._runtime import Runtime, fulfil, has_result, now
 from ._session import Session
 from ._settings import Settings, Wish
 from ._state import LatchState, state_of
+from ._ticket import Ticket
 from .v1 import cluster_pb2
 from .v1 import latch_pb2 as wire
 
@@ -249,6 +250,7 @@ class Core:
             # It ends at its next look at the clock.
             lease.last_use = -math.inf
         lease = self._newest[ttl] = Lease(self.nodes, granted.lease_id, ttl, sent, granted.valid_for_ms, self._forget)
+        lease.ticket = Ticket(self.runtime, granted.ticket)
         self._leases.add(lease)
         return lease
 

@@ -24,6 +24,7 @@ from ._retry import PATIENCE, Retry
 from ._rules import ATTEMPT, LeaseRules
 from ._runtime import Lane, fulfil, now
 from ._settings import Wish
+from ._ticket import Ticket
 from .v1 import latch_pb2 as wire
 
 # The wait of the loop stands still while the machine sleeps, so no timer of a deadline is longer than this.
@@ -43,6 +44,7 @@ class Lease:
         self.last_use = now()
         #: The error for all that the end of the lease ends.
         self._farewell: LatchError | None = None
+        self.ticket = Ticket(self.runtime, "")
         self._is_stopped = False
         self._tasks: set[asyncio.Task[Any]] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -359,6 +361,10 @@ class Lease:
             if work and work is not asyncio.current_task():
                 work.cancel()
         self._renewer.close()
+        if self._farewell and self._farewell.reason != "ended":
+            self.ticket.expire(self.ttl)
+        else:
+            self.ticket.end()
         self._forget(self)
 
     async def close(self, timeout: float) -> None:
@@ -394,6 +400,8 @@ class Lease:
         async def say(one: Participant | None) -> None:
             with contextlib.suppress(LatchError):
                 await self._retry(self.nodes.releases, timeout, check).ask(*self._goodbye(one))
+                if not one:
+                    self.ticket.end()
 
         await asyncio.gather(*(self.runtime.spawn(say(one), self.runtime.loop.releases) for one in releases))
         if may_revoke:

@@ -264,6 +264,7 @@ public final class LatchClient implements Closeable {
             for (Lease lease : last) {
                 lease.leave(until);
             }
+            Tickets.endExpired();
             routes.setUser(this, false);
             threads.awaitEnd(Clock.now() + 900);
         });

@@ -24,6 +24,7 @@ final class Lease {
     private final Semaphore renewNow = new Semaphore(0);
     private volatile long id;
     private volatile String identity;
+    private volatile String ticket = "";
     private volatile long deadline;
     /** How often the cluster has reported a loss or a drain. */
     volatile long changes;
@@ -136,10 +137,14 @@ final class Lease {
         }
     }
 
-    void open(Route.Reply reply) {
+    synchronized void open(Route.Reply reply) {
         id = reply.body().number("leaseId");
         deadline = promise(reply);
         race = new Race(ttl, reply.sentAt());
+        if (!isOver()) {
+            ticket = reply.body().text("ticket");
+            Tickets.register(ticket);
+        }
     }
 
     private void keepAlive() throws InterruptedException {
@@ -206,6 +211,7 @@ final class Lease {
     void note(LatchException failure) {
         if (failure.is("unknown-session")) {
             end("ended", "the cluster has ended the lease");
+            Tickets.end(ticket);
         }
     }
 
@@ -272,6 +278,7 @@ final class Lease {
             renewSoon();
             notifyAll();
             progress.announce();
+            Tickets.expire(ticket, ttl);
         }
         if ("ended".equals(reason)) {
             deadline = 0;
@@ -287,6 +294,7 @@ final class Lease {
         try {
             client.calls.release(call("RevokeLease", new Json()), until);
             deadline = 0;
+            Tickets.end(ticket);
         } catch (LatchException failure) {
             note(failure);
         }

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package latchd
+
+// Only Linux has a guard.
+func tellGuard(socket, line string) {}
