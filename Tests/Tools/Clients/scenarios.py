@@ -25,6 +25,13 @@ from endings import (
     endings_long_step,
     endings_outage,
 )
+from guarded import (
+    guard_forgets_an_expired_lease,
+    guard_hears,
+    guard_is_deaf,
+    guard_keeps_a_living_lease,
+    guarded_crash,
+)
 from harness import (
     PATIENCE,
     RELEASED_BACKUP,
@@ -76,9 +83,10 @@ class Stage:
         # It ends after the teams.
         self.stack = ExitStack()
 
-    def team(self, endpoints=None, is_known=True):
+    def team(self, endpoints=None, is_known=True, prefix=()):
+        commands = {name: [*prefix, *command] for name, command in self.commands.items()}
         self.teams.append(Team(
-            self.commands, self.name, endpoints or self.nodes.endpoints, self.nodes.tls if is_known else None))
+            commands, self.name, endpoints or self.nodes.endpoints, self.nodes.tls if is_known else None))
         return self.teams[-1]
 
     def scripted_node(self):
@@ -406,12 +414,14 @@ def level_1(stage):
 
 
 MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, killed_leader, no_quorum, paused_client,
-        eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes, endings)
+        eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes, endings, guarded_crash, guard_hears,
+        guard_is_deaf)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
           slow_node, slow_members, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
           asked_holder, refused_preemption, endings_long_step, endings_close, endings_drain, endings_outage, mixture_is_over,
-          jeopardy_in_a_full_proxy, idle_stream_ends, slow_writes, hung_disk_behind_a_balancer)
+          jeopardy_in_a_full_proxy, idle_stream_ends, slow_writes, hung_disk_behind_a_balancer, guard_keeps_a_living_lease,
+          guard_forgets_an_expired_lease)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 

@@ -208,6 +208,26 @@ class Runtimes(Case):
                     gevent.sleep(0)
                 print(watcher.get(), waiter.get() > grant.token)"""), "True True\n")
 
+    def test_a_forked_child_tells_the_guard_only_of_its_own_lease(self):
+        for patch in ("monkey.patch_all()", "pass"):
+            self.assertEqual(self.python(f"""if True:
+                from gevent import monkey; {patch}
+                import contextlib, os, socket, sys, latchd, patient
+                os.environ["LATCHD_GUARD"] = "guard"
+                guard = socket.create_server("guard", family=socket.AF_UNIX)
+                with latchd.Client() as client, client.lock(sys.argv[1], ttl=600):
+                    if not (child := os.fork()):
+                        with client.lock(sys.argv[1] + "-child", ttl=600):
+                            sys.exit()
+                    os.waitpid(child, 0)
+                guard.setblocking(False)
+                names, leases = {{os.getpid(): "parent", child: "child"}}, {{}}
+                with contextlib.suppress(BlockingIOError):
+                    while True:
+                        pid, ticket, *rest = guard.accept()[0].recv(200).decode().split()
+                        print(names[int(pid)], leases.setdefault(ticket, len(leases)), *rest)"""),
+                "parent 0\nchild 1\nchild 1 ended\nparent 0 ended\n")
+
     def test_eventlet_is_refused_by_the_first_call(self):
         self.assertIn("eventlet", self.python("""if True:
             import warnings; warnings.simplefilter("ignore")
