@@ -13,12 +13,14 @@ from collections import Counter
 
 from harness import PATIENCE, ROOT, calm_nodes
 from harness.team import WORKERS
-from questions import Questions
+from proofs import Proofs
 from scenes import KINDS, ONLY, OUTER_FAULTS, OWN_FAULTS, Round
 from stories import ACTS
 
 # A scene begins its faults from the left, and undoes them from the right.
-SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,preempt+quorum,mix"
+SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,preempt+quorum,mix,guard"
+# These scenes choose their own faults.
+STORIES = ("mix", "guard")
 
 
 def scenes_of(options, dice):
@@ -43,22 +45,25 @@ def run_round(options, seed):
         try:
             for faults in scenes:
                 round.play(faults)
-        except (TimeoutError, SystemExit) as error:
+        except (OSError, SystemExit) as error:
             round.record("-", f"timeout {' '.join(str(error).split())}")
         round.read()
         for node in nodes.ids:
             shutil.copy(nodes.log(node), folder)
-    history = Questions(round.events, options.ttl)
+    history = Proofs(round.events, options.ttl)
     violations, shown = history.violations(), Counter()
     for rule, events in violations:
         shown[key := (rule, events[0].kind)] += 1
         if shown[key] == 1:
             scene = [scene for scene in history.words["scene"] if scene.time <= events[-1].time][-1]
             print(f"VIOLATION in the scene {'+'.join(scene.rest)}: {rule.__doc__}", *events, sep="\n    ")
-    wanted = [(fault, kind) for faults in scenes if faults != ["mix"] for fault in faults for kind in ONLY.get(fault, KINDS)]
+    wanted = [(fault, kind) for faults in scenes if faults[0] not in STORIES for fault in faults for kind in ONLY.get(fault, KINDS)]
     wanted += round.wanted
     gaps = [] if violations else history.gaps(pair for pair in wanted if pair[1] in options.kinds)
     print(*gaps, f"terms: {dict(Counter(term.begin.kind for term in history.terms))}", sep="\n")
+    if judged := history.words["judged"]:
+        print(f"guard: {len(judged)} events, {len(history.words['proof'])} proven crashes:",
+              dict(Counter(event.rest[0] for event in judged)))
     for (rule, kind), count in shown.items():
         print(f"{count} times, {kind}: {rule.__doc__}")
     if violations or gaps:
@@ -66,6 +71,8 @@ def run_round(options, seed):
         return False
     if excused := len(list(history.harmless_losses())):
         print(f"NOT JUDGED: {excused} losses beside a burst, a fork or another harmless fault, because the cluster stalled")
+    if excused := len(history.words["excused"]):
+        print(f"NOT JUDGED: {excused} further events, whose guard waited for the cluster and exited without a report")
     shutil.rmtree(folder)
     return True
 
@@ -81,6 +88,7 @@ def main():
     parser.add_argument("--acts", type=lambda text: text.split(","), default=ACTS,
                         help=f"the first acts of the scene mix: {','.join(ACTS)}")
     parser.add_argument("--stories", type=int, help="the most stories in that scene; default: all, and 4 in the short round")
+    parser.add_argument("--events", type=int, help="the events of the scene guard; default: 1,000, and 9 in the short round")
     parser.add_argument("--ttl", type=float, help="in seconds; default: 3, and 5 in the short round")
     parser.add_argument("--burst", type=int, default=2000, help="the calls of one worker's burst")
     parser.add_argument("--patience", type=float, default=2 * PATIENCE, help="the seconds to wait for an event")
@@ -90,7 +98,7 @@ def main():
     # On starved nodes a call takes a second, and no grant of 3 s would begin.
     options.ttl = options.ttl or (5 if options.short else 3)
     options.stories = options.stories or (4 if options.short else sys.maxsize)
-    faults = [fault for scene in (options.scenes or SHORT).split(",") if scene != "mix" for fault in scene.split("+")]
+    faults = [fault for scene in (options.scenes or SHORT).split(",") if scene not in STORIES for fault in scene.split("+")]
     for given, known in ((options.acts, ACTS), (options.kinds, KINDS), (faults, OWN_FAULTS + OUTER_FAULTS)):
         if unknown := set(given) - set(known):
             parser.error(f"{', '.join(sorted(unknown))}: not one of {', '.join(known)}")

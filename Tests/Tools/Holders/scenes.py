@@ -11,6 +11,7 @@ from pathlib import Path
 
 import latchd
 from checker import BAIT, HARMLESS, RANKED, WITNESS, Event, longest_release
+from crashes import Crashes
 from harness.team import commands
 from stories import ENDLESS, Mix
 from workers import Runs, Worker
@@ -41,21 +42,21 @@ class Round:
         path = Path(folder, "records.txt")
         self.records, self.reader = stack.enter_context(path.open("ab", buffering=0)), stack.enter_context(path.open())
         self.unread, self.events, self.seen, self.has_crash = "", [], defaultdict(set), False
-        self.numbers, self.jobs, self.traffic = itertools.count(1), {}, {}
+        self.numbers, self.jobs, self.traffic, self.pids = itertools.count(1), {}, {}, {}
         # The records of each job, by the time of their term's beginning.
         self.terms = defaultdict(dict)
         # The pairs of an act and a kind of worker that the round must show.
         self.wanted = []
         self.folder, self.stack, self.staff, self.mix = folder, stack, [], None
+        self.environment = dict(os.environ, PYTHONPATH=f"{options.clients}/python/src", SWIFT_BACKTRACE="enable=no")
         self.workers = [self.employ(f"{kind}-{team}") for kind, team in itertools.product(options.kinds, "ab")]
         self.witness = self.employ("go-witness")
         self.client = stack.enter_context(latchd.Client(nodes.endpoints, tls=nodes.tls or ""))
 
     def employ(self, name):
         kind = name.partition("-")[0]
-        environment = dict(os.environ, PYTHONPATH=f"{self.options.clients}/python/src", SWIFT_BACKTRACE="enable=no")
         make, command = Runs if kind == "run" else Worker, commands(self.nodes.programs, self.options.go)[kind]
-        self.staff.append(make(name, command, self.nodes, environment, self.folder, self.records))
+        self.staff.append(make(name, command, self.nodes, self.environment, self.folder, self.records))
         self.stack.callback(self.staff[-1].close)
         return self.staff[-1]
 
@@ -117,6 +118,8 @@ class Round:
             if event.word == "begin" or terms:
                 terms.setdefault(event.time if event.word == "begin" else max(terms), []).append(event)
             self.has_crash |= event.word == "crash"
+            if event.word == "pid":
+                self.pids[event.job] = int(event.rest[0])
             if event.word == "done" and event.rest not in ([], ["0"]):
                 self.seen[event.job].add("success")
 
@@ -167,7 +170,11 @@ class Round:
         self.record("-", f"scene {' '.join(faults)}")
         self.choose_victims()
         if faults == ["mix"]:
-            return self.play_mix()
+            return self.play_stories(Mix(self), MIXED_FAULTS, self.ttl)
+        if faults == ["guard"]:
+            # The history knows crashes from cluster version 5 on.
+            self.wait(lambda: (self.nodes.metric(1, "latchd_level") or 0) < 5 and ["cluster version 5"])
+            return self.play_stories(Crashes(self), () if self.options.short else ("node_kill",), 5 * self.ttl)
         others = [worker for worker in self.workers if worker not in self.victims]
         self.watch = self.start(self.witness, "take", WITNESS, 1, self.ttl_ms // 2, "elect", ENDLESS, "checks")
         self.expect("begin", [self.watch])
@@ -203,17 +210,18 @@ class Round:
     def choose_victims(self):
         self.victims = [self.random.choice(self.workers[at:at + 2]) for at in range(0, len(self.workers), 2)]
 
-    def play_mix(self):
+    def play_stories(self, deck, faults, pause):
         """One fault follows another until all stories are told."""
-        with contextlib.closing(Mix(self)) as self.mix:
+        with contextlib.closing(deck) as self.mix:
             # The number of these faults depends on the timing, and must not change the later scenes.
             state = self.random.getstate()
             while self.mix.deck:
-                self.choose_victims()
-                self.record("-", f"fault {(fault := self.random.choice(MIXED_FAULTS))}")
-                with self.cause(fault, self.victims):
-                    pass
-                end = time.monotonic() + self.ttl
+                if faults:
+                    self.choose_victims()
+                    self.record("-", f"fault {(fault := self.random.choice(faults))}")
+                    with self.cause(fault, self.victims):
+                        pass
+                end = time.monotonic() + min(pause, self.options.patience / 2)
                 self.wait(lambda end=end: self.mix.deck and time.monotonic() < end and ["the next fault"])
         self.random.setstate(state)
         self.mix, self.rivals = None, {}

@@ -33,6 +33,10 @@ def until(what, check):
     return found
 
 
+def names(state):
+    return [*state.waiting, *(holder.name for holder in state.holders)]
+
+
 class Story:
     """One latch. Its first holder has the given kind, and meets the given act. The dice choose the rest."""
 
@@ -114,17 +118,17 @@ class Story:
     def is_told(self, begin):
         return bool(self.since(begin, "draining", "lost"))
 
-    def state(self):
+    def state(self, latch=None):
         """None if the last question was a moment ago, or if the cluster does not answer."""
         if time.monotonic() > self.looked + 0.3:
             self.looked = time.monotonic()
             with contextlib.suppress(latchd.Unavailable):
-                return self.round.client.get(self.latch)
+                return self.round.client.get(latch or self.latch)
 
     def listed(self, job):
         def is_there():
             state = self.state()
-            return state and job in [*state.waiting, *(holder.name for holder in state.holders)]
+            return state and job in names(state)
 
         yield from until(f"the place of {job}", lambda: self.has(job, "begin", "done") or is_there())
 
@@ -297,6 +301,16 @@ class Story:
         for job in jobs:
             yield from until(f"the end of {job}", lambda job=job: self.has(job, "done"))
 
+    def history(self):
+        """Records and returns the terms of the latch."""
+        terms = json.loads((yield from self.read("history", self.latch, "--json")) or "{}").get("terms", [])
+        for term in terms:
+            causes = [term.get("ended", {}).get("cause", "open"), *(drain["kind"] for drain in term.get("drains", []))]
+            causes += ["preemption" if term.get("preempted") else "drain"] * ("drain_end" in term)
+            causes += ["crashed"] * term.get("crashed", False)
+            self.round.record(term["holder"], f"told {self.latch} {term['fencing_token']} {' '.join(causes)}")
+        return terms
+
     def wind_up(self):
         """Ends the endless jobs, lets each service work in turn, and records what the cluster tells."""
         def serving():
@@ -314,34 +328,17 @@ class Story:
                 self.round.cancel(*serving() or services)
         yield from self.ended(self.cast)
         yield from until(f"the release of {self.latch}", lambda: (state := self.state()) and not state.holders)
-        terms = json.loads((yield from self.read("history", self.latch, "--json")) or "{}").get("terms", [])
-        for term in terms:
-            causes = [term.get("ended", {}).get("cause", "open"), *(drain["kind"] for drain in term.get("drains", []))]
-            causes += ["preemption" if term.get("preempted") else "drain"] * ("drain_end" in term)
-            self.round.record(term["holder"], f"told {self.latch} {term['fencing_token']} {' '.join(causes)}")
+        terms = yield from self.history()
         if terms and not any(term.get("slot") for term in terms):
             text = yield from self.read("why", self.latch)
             self.round.record(terms[-1]["holder"], f"why {self.latch} {terms[-1]['fencing_token']} {text}")
 
 
-class Mix:
-    """Plays each act for a job and for a service of each kind of worker, several stories at a time."""
+class Deck:
+    """Tells several stories at a time."""
 
-    def __init__(self, round):
-        options = round.options
-        cards = list(itertools.product(options.acts, options.kinds, (False, True)))
-        cards = round.random.sample(cards, min(len(cards), options.stories))
-        # The timing decides how many numbers a story draws, so each has its own generator.
-        self.deck = [self.tell(round, random.Random(round.random.random()), *card) for card in cards]
-        round.wanted += [card[:2] for card in cards]
-        self.round, self.waits, self.next_start = round, {}, 0
-
-    @staticmethod
-    def tell(round, dice, act, kind, is_service):
-        """A fault or a refusal may keep the act from the holder. After five such stories the round proves too little."""
-        for _ in range(5):
-            if (yield from Story(round, dice, f"story{next(round.numbers)}").play(act, kind, is_service)):
-                return round.record(kind, f"met {act}")
+    def __init__(self, round, deck):
+        self.round, self.deck, self.waits, self.next_start = round, deck, {}, 0
 
     def has_room(self):
         """A further story begins only after a quick answer, so that the scene does not starve its own nodes."""
@@ -368,3 +365,22 @@ class Mix:
     def close(self):
         for story in self.deck:
             story.close()
+
+
+class Mix(Deck):
+    """Plays each act for a job and for a service of each kind of worker."""
+
+    def __init__(self, round):
+        options = round.options
+        cards = list(itertools.product(options.acts, options.kinds, (False, True)))
+        cards = round.random.sample(cards, min(len(cards), options.stories))
+        # The timing decides how many numbers a story draws, so each has its own generator.
+        super().__init__(round, [self.tell(round, random.Random(round.random.random()), *card) for card in cards])
+        round.wanted += [card[:2] for card in cards]
+
+    @staticmethod
+    def tell(round, dice, act, kind, is_service):
+        """A fault or a refusal may keep the act from the holder. After five such stories the round proves too little."""
+        for _ in range(5):
+            if (yield from Story(round, dice, f"story{next(round.numbers)}").play(act, kind, is_service)):
+                return round.record(kind, f"met {act}")

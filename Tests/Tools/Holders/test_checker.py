@@ -2,7 +2,8 @@
 import unittest
 
 from checker import Event
-from questions import PROBES, Questions
+from proofs import Proofs
+from questions import PROBES
 
 HELD = "1 go-a.1 take; 2 go-a.1 begin x 0 5; 3 go-a.1 step 20"
 NEXT = "30 run-b.2 begin x 0 6"
@@ -116,9 +117,28 @@ SAMPLES += [
     (f"{EVICTED}; 7 go-a.1 lost; 8 go-a.1 released; 9 go-a.1 late", ["outlived_losses"]),
 ]
 
+GUARDED = "1 go-a.1 take x guarded fork; 2 go-a.1 begin x 0 5; 3 go-a.1 step 99"
+PROVEN = f"{GUARDED}; 4 go-a.1 doom; 5 go-a.1 proof; {NEXT}"
+EXPIRED = f"1 go-a.1 take x guarded expiry; 2 go-a.1 begin x 0 5; 3 go-a.1 step 20; {NEXT}; 31 go-a.1 lost"
+CRASHED = "40 go-a.1 told x 5 expired crashed"
+SAMPLES += [
+    (f"{PROVEN}; {CRASHED}", []),
+    (f"{PROVEN}; {CRASHED}; 31 go-a.1 step 99", ["late_steps", "early_releases"]),
+    (f"{PROVEN}; 40 go-a.1 told x 5 expired", ["missed_crashes"]),
+    (PROVEN, ["missed_crashes"]),
+    (f"{GUARDED}; 4 go-a.1 doom; {NEXT}; 40 go-a.1 told x 5 evicted", []),
+    (f"{GUARDED}; {NEXT}; 31 go-a.1 doom; {CRASHED}", ["robbed_holders"]),
+    (f"{GUARDED}; 4 go-a.1 lost; 5 go-a.1 end", ["robbed_holders"]),
+    (f"{GUARDED}; 4 go-a.1 doom; 5 go-a.1 lost", []),
+    (f"{GUARDED}; 4 go-a.1 end; {NEXT}", []),
+    (f"{GUARDED}; 4 go-a.1 end; {NEXT}; {CRASHED}", ["false_crashes"]),
+    (EXPIRED, []),
+    (f"{EXPIRED}; {CRASHED}", ["false_crashes"]),
+]
+
 
 def history(text):
-    return Questions([Event.parse(line) for line in text.split(";")], ttl=1)
+    return Proofs([Event.parse(line) for line in text.split(";")], ttl=1)
 
 
 class CheckerTests(unittest.TestCase):
