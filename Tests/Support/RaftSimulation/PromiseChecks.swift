@@ -96,6 +96,12 @@ extension Simulation {
         } else if case .requestVoteReply(let vote) = message.body, vote.voteGranted, !vote.isPreVote
         {
             least = record.positions[message.term] ?? .zero
+            // An index beyond any log stands for a term that a server has forgotten.
+            if message.promised.index.rawValue >= 1 << 62, record.forgottenTerm == nil {
+                try expectRule(
+                    message.promised <= promises.doubt,
+                    "\(process.id) reports \(message.promised), which no voter has forgotten")
+            }
         }
         guard least != .zero, process.links?.level(of: server) ?? 0 >= Self.promiseLevel else {
             return
