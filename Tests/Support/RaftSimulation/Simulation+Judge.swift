@@ -241,10 +241,12 @@ extension Simulation {
     }
 
     /// I45: a cluster at rest answers a command and then a read without waiting for a heartbeat.
-    /// Reordered or dropped messages and snapshots take longer, so some seeds leave this out.
+    /// Reordered or dropped messages, snapshots and a full queue of reads take longer, so some
+    /// seeds leave this out.
     private func examine(_ process: SimulatedProcess) {
         guard options.network.isStream, options.network.bufferedFrames > 3,
             options.settings.entriesKeptBehindSnapshot > 0,
+            options.settings.maximumWaitingReads >= present.count,
             options.settings.bytesKeptBehindSnapshot > 300
         else { return judgement.isDone = true }
         func ask(_ request: SimulatedClient.Request, then next: @escaping () -> Void) {
