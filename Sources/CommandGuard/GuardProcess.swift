@@ -2,7 +2,7 @@ import CLatchProcess
 import Foundation
 import LatchConsole
 
-/// The guard: a process between latchctl and its command. It has one thread and one task: to end
+/// The guard: a process between latchctl and its command. Its main thread has one task: to end
 /// the command before the deadline, whatever happens to latchctl.
 ///
 /// The guard is the parent of the command. So no other process group can get the command's number
@@ -96,6 +96,7 @@ package final class GuardProcess {
             core = GuardCore(timing: setup.timing, deadline: deadline)
         }
         try start()
+        if !setup.sharesGroup { setup.vigil.prepare() }
         while !isFinished {
             let due: BootTime = core.wake(after: .now)
             let wake: BootTime = min(due, relay.wake ?? due)
@@ -374,13 +375,12 @@ package final class GuardProcess {
 
     private func startJeopardyCommand() {
         guard !setup.jeopardyCommand.isEmpty else { return }
-        setenv("LATCHD_EVENT", "jeopardy", 1)
         // A fork would copy the pipes whose end kills the command.
         let first: Trampoline = trampoline(to: setup.jeopardyCommand, report: -1)
         let spawn: Spawn = Spawn(
-            path: ownProgram, arguments: first.arguments, signals: setup.signals)
+            path: ownProgram, arguments: first.arguments, signals: setup.signals,
+            environment: ["LATCHD_EVENT": "jeopardy"])
         jeopardyCommands.insert(spawn.start().pid)
-        unsetenv("LATCHD_EVENT")
     }
 
     private func tell(_ report: GuardReport) { report.write(to: setup.report) }

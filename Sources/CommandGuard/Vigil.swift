@@ -12,8 +12,26 @@ struct Vigil {
     /// The ticket of the lease. Empty: there is nothing to report.
     var ticket: String = ""
 
-    /// The time for the report. It outlasts an election.
-    private static let seconds: Int = 5
+    /// The end of a wait that begins now. It outlasts an election.
+    private static var limit: DispatchTime { DispatchTime.now() + DispatchTimeInterval.seconds(5) }
+    private static let preparation: DispatchGroup = DispatchGroup()
+    private static let certificate: OwnCertificate? = getenv(DefaultEndpoints.tlsVariable).flatMap {
+        $0.pointee == 0 ? nil : OwnCertificate(directory: String(cString: $0))
+    }
+
+    /// Loads the certificate, which would take half of a takeover. Another thread does that, so a
+    /// hung disk does not delay the guard. No fork may follow.
+    func prepare() {
+        guard !ticket.isEmpty, Self.certificate != nil else { return }
+        let load: @convention(c) (UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? = { _ in
+            Vigil.certificate?.prepare()
+            Vigil.preparation.leave()
+            return nil
+        }
+        var thread: pthread_t = pthread_t()
+        Self.preparation.enter()
+        if pthread_create(&thread, nil, load, nil) != 0 { Self.preparation.leave() }
+    }
 
     /// Call it only when the kernel has confirmed that no process of the command is left.
     func keep() -> Never {
@@ -21,7 +39,8 @@ struct Vigil {
         while pipe >= 0, poll(&source, 1, -1) < 0, errno == EINTR {}
         if source.revents == Int16(POLLHUP) {
             DeadlineFile.removeInherited()
-            if !ticket.isEmpty {
+            // The other thread must have closed its own files.
+            if !ticket.isEmpty, Self.preparation.wait(timeout: Self.limit) == .success {
                 leaveCaller()
                 report()
             }
@@ -39,17 +58,18 @@ struct Vigil {
         _ = chdir("/")
     }
 
-    /// Starts the first threads of this process. Signals stay blocked, because a service manager
-    /// sends SIGTERM to all that a dead latchctl has left.
+    /// Signals stay blocked, because a service manager sends SIGTERM to all that a dead latchctl
+    /// has left.
     private func report() {
         let isDone: DispatchSemaphore = DispatchSemaphore(value: 0)
         Task.detached { [ticket] in
             var settings: LatchSettings = LatchSettings()
             settings.isLogged = false
+            settings.certificate = Self.certificate
             // latchctl has put its addresses and its absolute directory into the environment.
             try? await LatchCluster(settings: settings).reportCrash(ticket: ticket)
             isDone.signal()
         }
-        _ = isDone.wait(timeout: DispatchTime.now() + DispatchTimeInterval.seconds(Self.seconds))
+        _ = isDone.wait(timeout: Self.limit)
     }
 }

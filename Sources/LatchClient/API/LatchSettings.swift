@@ -41,6 +41,8 @@ public struct LatchSettings: Sendable {
 
     /// The socket that hears of each lease. Nil if the death of this process proves nothing.
     package var guardSocket: String? = GuardSocket.inherited
+    /// The certificate of ``tls``, if it was prepared before the client.
+    package var certificate: OwnCertificate?
 
     /// Whether a call may take three times as long as the last write, if that exceeds ``timeout``.
     package var stretchesTimeout: Bool = false

@@ -43,7 +43,7 @@ final class Channels: Sendable {
         transport.connectTimeout = settings.attemptTimeout
         transport.maximumBackoff = settings.maximumBackoff
         transport.names = settings.names
-        transport.certificate = settings.tls.map(OwnCertificate.init)
+        transport.certificate = settings.certificate ?? settings.tls.map(OwnCertificate.init)
         transportSettings = transport
     }
 

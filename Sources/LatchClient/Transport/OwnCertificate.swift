@@ -13,6 +13,9 @@ package final class OwnCertificate: Sendable {
     /// - Parameter directory: The directory with `ca.crt`, `tls.crt` and `tls.key`.
     package init(directory: String) { self.directory = directory }
 
+    /// Reads and checks the files now, so that a connection only compares them. It may block.
+    package func prepare() { _ = try? read() }
+
     /// Whether the files could be used at some time.
     var wasRead: Bool { known.withLock { $0 != nil } }
 
