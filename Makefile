@@ -67,6 +67,7 @@ bench: release ## Lock cycles beside etcd, ZooKeeper and latchd 0.4; BENCH='cycl
 	@$(if $(RELEASED),,.ci/build-released $(lastword $(RELEASES)) release latchcount)
 	@.ci/build -c release --product latchbench
 	@.ci/build -c release --product latchcount
+	@.ci/build -c release --product latchworker
 	@Tests/Tools/Bench/bench.py --bin .build/release --released $(or $(RELEASED),.build-$(lastword $(RELEASES))/release) $(BENCH)
 
 sim: setup ## Simulate: SEED=42 tells one seed's story, SEEDS=20000 runs that many
@@ -89,12 +90,13 @@ mutants: setup ## Prove the tests: every deliberate bug must be noticed
 	@.ci/setup java
 	python3 Tests/Tools/Mutants/clients.py
 
-chaos: release ## Real nodes and clients, real faults, checked histories, for MINUTES=10
+chaos: release ## Real nodes and clients, real faults, checked histories, for MINUTES=10; then 1,000 guarded events
 	@.ci/setup chaos
 	@.ci/build -c release --product latchchaos
 	@.ci/build -c release --product latchworker
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
 	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
+	Tests/Tools/Holders/run --bin .build/release --scenes guard
 
 lan: release ## Holders on a LAN whose machines fail, and the runbooks; LAN='--parts runbooks' selects
 	@.ci/build -c release --product latchworker

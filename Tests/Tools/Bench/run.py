@@ -77,6 +77,8 @@ class Run:
     connections: int
     sessions: int
     latches: list[int]
+    kinds: list[str]
+    kills: int
     faults: list[str] = field(default_factory=list)
 
     def chosen(self, *systems: str) -> list[str]:

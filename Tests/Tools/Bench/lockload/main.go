@@ -3,8 +3,8 @@
 //	../../../../Clients/go/debian-go build
 //	./lockload -system acquire -endpoints 127.0.0.1:7401,127.0.0.1:7402 -clients 256 cycles </dev/null
 //
-// Every mode prints one line of JSON when its measurement begins, and one with the result. It then
-// keeps what it holds until its standard input ends, so that the caller can look at the servers.
+// Every mode but take prints one line of JSON when its measurement begins, and one with the result.
+// It keeps what it holds until its standard input ends, so that the caller can look at the servers.
 // Any unexpected answer ends the program with status 1.
 package main
 
@@ -42,7 +42,7 @@ var (
 
 var modes = map[string]func(){
 	"cycles": cycles, "renew": renew, "hold": hold, "holders": holders, "flood": flood, "leases": leases,
-	"tails": tails, "neighbours": neighbours,
+	"tails": tails, "neighbours": neighbours, "take": take,
 }
 
 // A connection leads to one node of a lock service.
@@ -87,7 +87,7 @@ func main() {
 	flag.Parse()
 	mode := modes[flag.Arg(0)]
 	if mode == nil || systems[*system] == nil || *endpoints == "" || *clients < 1 || *connections < 1 {
-		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases|tails|neighbours")
+		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases|tails|neighbours|take")
 		flag.PrintDefaults()
 		os.Exit(64)
 	}
