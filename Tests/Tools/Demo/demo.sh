@@ -10,7 +10,10 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
 binaries=$(cd "${1:-$root/.build/debug}" && pwd)
 folder=$(mktemp -d "${TMPDIR:-/tmp}/latchd-demo.XXXXXX")
-ttl=2s
+# No step waits for a TTL, so a busy machine costs nobody its lease.
+ttl=5m
+# The seconds after which a step counts as hung. No result depends on this time, which is below the TTL.
+patience=120
 
 declare -A process=()        # name -> pid of everything that was started and still runs
 declare -A client_port=() status_port=()
@@ -32,6 +35,14 @@ end() {
         tail -n 8 "$folder"/*.log >&2 2>/dev/null || true
     fi
     local name
+    # The guard of a killed latchctl would outlive the demo, in search of the nodes. So the last two leave first.
+    if [ "$status" -eq 0 ]; then
+        for name in carol bob; do
+            kill "${process[$name]}" 2>/dev/null || true
+            wait "${process[$name]}" || true
+            unset "process[$name]"
+        done
+    fi
     for name in "${!process[@]}"; do kill -9 "${process[$name]}" 2>/dev/null || true; done
     wait 2>/dev/null || true
     rm -rf "$folder"
@@ -44,13 +55,15 @@ fail() { printf '   FAILED: %s\n' "$*" >&2; exit 1; }
 
 milliseconds() { echo $(($(date +%s%N) / 1000000)); }
 
-# Repeats a command until it succeeds, for at most $1 seconds.
-within() {
-    local deadline=$(($(milliseconds) + $1 * 1000))
-    shift
+# Repeats a command until it succeeds, and gives up if a process has ended that should run.
+await() {
+    local deadline=$((SECONDS + patience)) name
     until "$@"; do
-        [ "$(milliseconds)" -lt "$deadline" ] || return 1
-        sleep 0.02
+        for name in "${!process[@]}"; do
+            [ "$name" = "${leaving:-}" ] || kill -0 "${process[$name]}" 2>/dev/null || fail "$name has ended"
+        done
+        [ "$SECONDS" -lt "$deadline" ] || return 1
+        sleep 0.05
     done
 }
 
@@ -69,19 +82,30 @@ free_port() {
     done
 }
 
-latchctl() { "$binaries/latchctl" "$@" --endpoints "$endpoints"; }
+latchctl() { "$binaries/latchctl" "$@" --endpoints "$endpoints" --timeout "${patience}s"; }
+
+# Lets participant $2 of latch $1 run the script $3, and waits until it works or stands in the queue.
+take_part() {
+    "$binaries/latchctl" run "$1" --participant "$2" --ttl "$ttl" --endpoints "$endpoints" --timeout "${patience}s" \
+        -- bash "$3" >"$folder/$2.log" 2>&1 &
+    process[$2]=$!
+    await grep -qsE "^$2 starts|waiting, behind" "$3.steps" "$folder/$2.log" || fail "$2 could not join"
+}
+
+# Sets `table` to the status, which fails during an election.
+read_status() { table=$(latchctl status 2>/dev/null); }
 
 # Prints the top-level leader_id of `latchctl status --json`, or nothing while there is no healthy leader.
 leader() {
     local text
-    text=$(latchctl status --json --timeout 2s 2>/dev/null) || return 1
+    text=$(latchctl status --json 2>/dev/null) || return 1
     sed -nE 's/^  "leader_id" ?: ?([0-9]+).*/\1/p' <<<"$text"
 }
 
 # Sets `holder` and `token` from `latchctl get`.
 look() {
     local text
-    text=$(latchctl get demo --json --timeout 2s 2>/dev/null) || return 1
+    text=$(latchctl get demo --json 2>/dev/null) || return 1
     holder=$(sed -nE 's/^ *"holder" ?: ?"([^"]*)".*/\1/p' <<<"$text")
     token=$(sed -nE 's/^ *"fencing_token" ?: ?"([0-9]+)".*/\1/p' <<<"$text")
 }
@@ -122,60 +146,72 @@ done
 has_leader() {
     first_leader=$(leader) && [ -n "$first_leader" ]
 }
-within 20 has_leader || fail "no leader after 20 seconds"
-latchctl status | indent
+await has_leader || fail "no leader after $patience seconds"
+await read_status || fail "the cluster is not healthy"
+indent <<<"$table"
 
-title "Three participants join the latch \"demo\": alice, bob, carol (TTL $ttl)"
+title "Three participants of the latch \"demo\" use latchctl run: alice, bob, carol (TTL $ttl)"
+# The kernel's lock on a file would reveal any overlap.
+cat >"$folder/job" <<'JOB'
+note() { echo "$LATCHD_PARTICIPANT $1 $(($(date +%s%N) / 1000000))" >>"$0.steps"; }
+exec 9>>"$0.lock"
+flock -n 9 || note overlaps
+note starts
+exec sleep infinity
+JOB
 for name in alice bob carol; do
-    "$binaries/latchctl" hold demo --participant "$name" --ttl "$ttl" --endpoints "$endpoints" \
-        >"$folder/$name.log" 2>&1 &
-    process[$name]=$!
-    has_joined() { grep -qE '^(HOLDING|waiting)' "$folder/$name.log"; }
-    within 10 has_joined || fail "$name could not join"
-    tell "$name: $(sed -nE '/^(HOLDING|waiting)/{p;q}' "$folder/$name.log")"
+    take_part demo "$name" "$folder/job"
+    tell "$name: $(tail -n 1 "$folder/$name.log")"
 done
-look || fail "the latch cannot be read"
+await look || fail "the latch cannot be read"
 [ "$holder" = alice ] || fail "alice came first, but the holder is \"$holder\""
 first_token=$token
-within 10 has_leases "$first_leader" 3 || fail "three participants have ${leases:-no} leases"
+await has_leases "$first_leader" 3 || fail "three participants have ${leases:-no} leases"
 tell "Each has a lease, and has called Acquire under it: node $first_leader counts $leases leases (latchd_leases)."
 tell "${bold}$holder holds the latch with token $token.${plain}"
 
+await has_leader || fail "no leader after $patience seconds"
 title "kill -9 of the Raft leader, node $first_leader (pid ${process[node$first_leader]})"
 begin=$(milliseconds)
 kill_hard "node$first_leader"
 has_new_leader() {
     new_leader=$(leader) && [ -n "$new_leader" ] && [ "$new_leader" != "$first_leader" ]
 }
-within 20 has_new_leader || fail "no new leader after 20 seconds"
+await has_new_leader || fail "no new leader after $patience seconds"
 tell "node $new_leader leads, seen after $(($(milliseconds) - begin)) ms (latchctl's own start included)."
-within 10 look || fail "the latch cannot be read"
+await look || fail "the latch cannot be read"
 [ "$holder" = alice ] && [ "$token" = "$first_token" ] \
     || fail "the latch changed hands: $holder with token $token, was alice with $first_token"
-within 10 has_leases "$new_leader" 3 || fail "node $new_leader counts ${leases:-no} leases, not three"
+await has_leases "$new_leader" 3 || fail "node $new_leader counts ${leases:-no} leases, not three"
 tell "All $leases leases live on at node $new_leader."
 tell "${bold}$holder still holds the latch with token $token: a server's death changes no holder.${plain}"
 
 title "kill -9 of the holder, $holder (pid ${process[alice]})"
 begin=$(milliseconds)
 kill_hard alice
-has_new_holder() { look && [ -n "$holder" ] && [ "$holder" != alice ]; }
-within 30 has_new_holder || fail "nobody took over after 30 seconds"
-took=$(($(milliseconds) - begin))
+await grep -q '^bob starts' "$folder/job.steps" || fail "bob did not take over within $patience seconds"
+took=$(($(sed -n 's/^bob starts //p' "$folder/job.steps") - begin))
+order=$(cut -d ' ' -f 1,2 "$folder/job.steps" | paste -sd ,)
+[ "$order" = "alice starts,bob starts" ] || fail "the jobs overlapped: $order"
+history=$(latchctl history demo --json)
+grep -qE '"crashed" ?: ?true' <<<"$history" || fail "the history does not show a crash: $history"
+await look || fail "the latch cannot be read"
 [ "$holder" = bob ] || fail "bob waited longest, but the holder is \"$holder\""
 [ "$token" -gt "$first_token" ] || fail "the token went from $first_token to $token"
-within 10 has_leases "$new_leader" 2 || fail "node $new_leader counts ${leases:-no} leases, not two"
-tell "The lease of alice has expired, and $leases leases are left."
-tell "${bold}$holder holds the latch with token $token, seen after $took ms (the TTL is $ttl).${plain}"
-tell "Whoever still acts for alice presents $first_token, and a guarded store refuses it: $first_token < $token."
+await has_leases "$new_leader" 2 || fail "node $new_leader counts ${leases:-no} leases, not two"
+tell "The guard of alice has ended her job and then her lease, so $leases leases are left."
+tell "${bold}$holder works with token $token, $took ms after the kill, although the TTL is $ttl.${plain}"
+tell "A program with a library gets the same from: latchctl guard -- PROGRAM"
+tell "Only the TTL frees the latch if the holder's whole machine dies."
+tell "A late request of alice presents $first_token, and a fenced store refuses it: $first_token < $token."
 
 title "The killed node comes back and catches up"
 "$binaries/latchd" --config "$folder/node$first_leader.yaml" >>"$folder/node$first_leader.log" 2>&1 &
 process[node$first_leader]=$!
 disown # its end is ours, and nothing to report
-is_back() { [ "$(latchctl status --timeout 2s 2>/dev/null | grep -cE ' ready$')" -eq 3 ]; }
-within 20 is_back || fail "node $first_leader did not catch up"
-latchctl status | indent
+is_back() { read_status && [ "$(grep -cE ' ready$' <<<"$table")" -eq 3 ]; }
+await is_back || fail "node $first_leader did not catch up"
+indent <<<"$table"
 latchctl get demo | indent
 
 title "Why is it so? The history tells, on every node"
@@ -192,16 +228,11 @@ note starts
 while :; do sleep 0.05 & wait; done
 WORKER
 steps=$folder/worker.steps
-for name in old new; do
-    "$binaries/latchctl" run service --participant "$name" --endpoints "$endpoints" -- bash "$folder/worker" \
-        >"$folder/$name.log" 2>&1 &
-    process[$name]=$!
-    has_joined() { grep -qs "^$name starts" "$steps" || grep -q waiting "$folder/$name.log"; }
-    within 10 has_joined || fail "$name could not join"
-done
-tell "old works, and new waits. latchctl handover service new --drain 30s"
-latchctl handover service new --drain 30s 2>&1 | indent
-within 10 grep -q '^new starts' "$steps" || fail "new does not work"
+for name in old new; do take_part service "$name" "$folder/worker"; done
+tell "old works, and new waits. latchctl handover service new --drain 2m"
+latchctl handover service new --drain 2m 2>&1 | indent
+leaving=old
+await grep -q '^new starts' "$steps" || fail "new does not work"
 order=$(cut -d ' ' -f 1,2 "$steps" | paste -sd ,)
 [ "$order" = "old starts,old ends,new starts" ] || fail "the workers overlapped: $order"
 code=0

@@ -82,9 +82,11 @@ class Reader(Latchd):
         addresses = set(re.findall(r"\d+(?:\.\d+){3}(?::\d+)?", command))
         expect(f"the line names only the nodes: {line}", addresses <= {*self.addresses.values(), *self.site.values()})
         folder = f"{self.folder}/make" if line.startswith("make ") else self.folder
+        # The demo has many steps, and limits each of them itself.
+        limit = 10 * PATIENCE if line == "make demo" else PATIENCE
         done = subprocess.run(
             ["bash", "-o", "pipefail", "-c", f'{command} && env -0 > "$0"', variables], cwd=folder,
-            env=self.variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE, check=False)
+            env=self.variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=limit, check=False)
         expect(f"{line} succeeds:\n{done.stdout}{done.stderr}", done.returncode == 0)
         self.variables = dict(one.split("=", 1) for one in variables.read_text().split("\0") if one)
         print("✔", line, flush=True)
