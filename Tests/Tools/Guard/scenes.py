@@ -222,7 +222,9 @@ class Scenes(unittest.TestCase):
 
     def test_the_program_starts_as_without_a_guard(self):
         for line in (
-            "env --ignore-signal=HUP,PIPE,CHLD --block-signal=TERM,USR1 {} grep -E 'Sig(Ign|Blk)' /proc/self/status",
+            # Column 16 has signal 33, which glibc keeps for its threads. make leaves it ignored.
+            ("env --ignore-signal=HUP,PIPE,CHLD --block-signal=TERM,USR1 {} grep -E 'Sig(Ign|Blk)' /proc/self/status"
+             " | cut --complement -c 16"),
             "{} ls /proc/self/fd 7< /dev/null <&-", r"{} printf '%s,' $'\xff' '' -- --help | od -c",
             "LISTEN_PID=$$ WATCHDOG_PID=1 exec {} sh -c 'echo $((LISTEN_PID - $$)) $WATCHDOG_PID; exit 200'",
         ):
