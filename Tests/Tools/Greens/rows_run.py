@@ -1,4 +1,5 @@
 """`latchctl run`: its exit status 0, and the successes that it records."""
+import contextlib
 import os
 import signal
 from pathlib import Path
@@ -26,9 +27,21 @@ def working(stage, name, options="", first=":", status=0):
     return process, *map(int, (stage.folder / name).read_text().split())
 
 
-def finish(stage, name, guard):
+def finish(stage, name, process, guard):
+    """The guard stays until the release. latchctl closes their pipe when it has read the last report."""
+    number = int(Path(f"/proc/{guard}/cmdline").read_text().split("\0")[3])
+    pipe = os.readlink(f"/proc/{guard}/fd/{number}")
+
+    def is_open():
+        for path in Path(f"/proc/{process.pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                if os.readlink(path) == pipe:
+                    return True
+        return False
+
+    expect("latchctl reads the guard's reports", is_open())
     (stage.folder / f"{name}.end").touch()
-    until("the end of the guard", PATIENCE, lambda: not Path(f"/proc/{guard}").exists())
+    until("the last report of the guard", PATIENCE, lambda: not is_open())
 
 
 def ended(process, status=0):
@@ -73,11 +86,11 @@ def run_that_hears_its_signal_last(stage):
 def run_that_ends_in_an_outage(stage):
     nodes = stage.use(calm_nodes(stage.programs, is_secure=False, count=1))
     jobs = {name: working(stage, name, "--timeout 2s --wait 1m", status=status)
-            for name, status in (("good", 0), ("bad", 3), ("impatient", 0))}
+            for name, status in (("good", 0), ("impatient", 0), ("bad", 3))}
     nodes.kill(1)
-    for name, (_, _, guard) in jobs.items():
-        finish(stage, name, guard)
-    # It ends after its first attempt, and the others have begun theirs before.
+    for name, (process, _, guard) in jobs.items():
+        finish(stage, name, process, guard)
+    # It ends after its first attempt, and the good one has begun its own before.
     jobs["impatient"][0].terminate()
     expect("a signal ends the wait, with a warning", "may not have recorded" in ended(jobs["impatient"][0]))
     nodes.resume(1)
