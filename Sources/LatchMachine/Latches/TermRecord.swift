@@ -41,7 +41,7 @@ package struct TermRecord: Hashable, Sendable {
     package var isCrashed: Bool { shortfall == .crashed || shortfall == .crashedIncomplete }
     var shortfall: Shortfall?
 
-    /// What the cause does not tell of a failed term. The numbers are bits of ``marks``.
+    /// A shortfall says why a term was no success. The numbers are bits of ``marks``.
     enum Shortfall: UInt8 {
         case incomplete = 16
         case abandoned = 32
