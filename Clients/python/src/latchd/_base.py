@@ -146,7 +146,7 @@ class BaseGrant:
     @property
     def in_jeopardy(self) -> bool:
         """Whether the grant is valid, but the cluster does not confirm it. Finish the work, or prepare to stop."""
-        return not self._fault() and (bool(self._one.member.doubt) or self._one.lease.rules.is_in_doubt(now()))
+        return not self._fault() and (bool(self._one.member.doubt) or self._one.rules.is_in_doubt(now()))
 
     def check(self) -> None:
         """Raises `GrantLost` unless the grant is valid."""
@@ -174,7 +174,7 @@ class BaseGrant:
     def _publishing(self, value: str) -> Job[None]:
         one, value = self._one, text("value", value, may_be_empty=True)
         one.check()
-        return self._core.job(one.lease.publish, one, value)
+        return self._core.job(one.driver.publish, one, value)
 
     def _releasing(self) -> Job[None] | None:
         self._one.note_release()

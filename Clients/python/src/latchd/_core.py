@@ -35,7 +35,6 @@ from ._runtime import Runtime, fulfil, has_result, now
 from ._session import Session
 from ._settings import Settings, Wish
 from ._state import LatchState, state_of
-from ._ticket import Ticket
 from .v1 import cluster_pb2
 from .v1 import latch_pb2 as wire
 
@@ -57,7 +56,7 @@ _grants: weakref.WeakValueDictionary[tuple[str, str, int], Participant] = weakre
 def give_back(one: Participant | None) -> None:
     """Releases a grant that came for a caller who had given up."""
     if one:
-        one.lease.release(one)
+        one.driver.release(one)
 
 
 class Core:
@@ -205,7 +204,7 @@ class Core:
 
         timer = loop.call_later(_RELEASE_TIME, end)
         if one:
-            one.lease.release(one)
+            one.driver.release(one)
         if one and one.releasing and not one.releasing.done():
             one.releasing.add_done_callback(end, context=loop.releases.context)
         else:
@@ -249,8 +248,7 @@ class Core:
         for lease in idle[_MOST_IDLE_LEASES:]:
             # It ends at its next look at the clock.
             lease.last_use = -math.inf
-        lease = self._newest[ttl] = Lease(self.nodes, granted.lease_id, ttl, sent, granted.valid_for_ms, self._forget)
-        lease.ticket = Ticket(self.runtime, granted.ticket)
+        lease = self._newest[ttl] = Lease(self.nodes, granted, ttl, sent, self._forget)
         self._leases.add(lease)
         return lease
 

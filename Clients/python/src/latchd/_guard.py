@@ -80,7 +80,7 @@ class Guard:
         if not self._is_logged:
             self._is_logged, wish = True, self._one.wish
             text = "the work under the latch %r, taken at %s, outlasts its cancellation, and is cancelled again"
-            self._one.lease.runtime.log.warning(text, wish.latch.name, wish.site)
+            self._one.runtime.log.warning(text, wish.latch.name, wish.site)
         self._cancel(task)
         for call in _calls_of(task):
             if call.cr_code is _DROPPING and asyncio.isfuture(awaited := call.cr_frame.f_locals["fut"]):

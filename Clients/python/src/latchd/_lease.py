@@ -35,20 +35,20 @@ class Lease:
     """Participants with one TTL share a lease. `forget` is called at its end."""
 
     def __init__(
-        self, nodes: Nodes, id: int, ttl: float, sent: float, valid_ms: int, forget: Callable[["Lease"], None]
+        self, nodes: Nodes, granted: wire.GrantLeaseResponse, ttl: float, sent: float, forget: Callable[["Lease"], None]
     ) -> None:
-        self.nodes, self.runtime, self.id, self.ttl, self._forget = nodes, nodes.runtime, id, ttl, forget
-        self.rules = LeaseRules(ttl, sent, valid_ms / 1000)
+        self.nodes, self.runtime, self.id, self.ttl, self._forget = nodes, nodes.runtime, granted.lease_id, ttl, forget
+        self.rules = LeaseRules(ttl, sent, granted.valid_for_ms / 1000)
         #: Those that `rules.members` has.
         self.participants: dict[int, Participant] = {}
         self.last_use = now()
         #: The error for all that the end of the lease ends.
         self._farewell: LatchError | None = None
-        self.ticket = Ticket(self.runtime, "")
+        self._ticket = Ticket(self.runtime, granted.ticket)
         self._is_stopped = False
         self._tasks: set[asyncio.Task[Any]] = set()
         self._timer: asyncio.TimerHandle | None = None
-        self._renewer = Renewer(self)
+        self._renewer = Renewer(nodes, self.rules, self._tasks, self.beat, self.renewed)
         self.spawn(self._keep_alive(), self.runtime.loop.renewals)
         self._start()
 
@@ -130,7 +130,7 @@ class Lease:
         """
         self._check()
         member = self.rules.join(now(), limit, wish.min_interval_ms > 0, len(wish.names))
-        one = self.participants[member.number] = Participant(self, member, wish)
+        one = self.participants[member.number] = Participant(self, self.runtime, self.rules, member, wish)
         retry = self._retry(self.nodes.calls, self.nodes.settings.timeout)
         task = one.asking = asyncio.current_task()
         assert task
@@ -362,9 +362,9 @@ class Lease:
                 work.cancel()
         self._renewer.close()
         if self._farewell and self._farewell.reason != "ended":
-            self.ticket.expire(self.ttl)
+            self._ticket.expire(self.ttl)
         else:
-            self.ticket.end()
+            self._ticket.end()
         self._forget(self)
 
     async def close(self, timeout: float) -> None:
@@ -401,7 +401,7 @@ class Lease:
             with contextlib.suppress(LatchError):
                 await self._retry(self.nodes.releases, timeout, check).ask(*self._goodbye(one))
                 if not one:
-                    self.ticket.end()
+                    self._ticket.end()
 
         await asyncio.gather(*(self.runtime.spawn(say(one), self.runtime.loop.releases) for one in releases))
         if may_revoke:

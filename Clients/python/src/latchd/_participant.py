@@ -8,16 +8,14 @@ import sys
 import time
 import traceback
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ._errors import BROKEN, Busy, Failure, GrantLost, LatchError
 from ._member import Member
-from ._runtime import now
+from ._rules import LeaseRules
+from ._runtime import Runtime, now
 from ._settings import Wish
 from .v1 import latch_pb2 as wire
-
-if TYPE_CHECKING:
-    from ._lease import Lease
 
 _LOSSES = {
     "deadline": "no renewal was acknowledged for a whole TTL",
@@ -69,9 +67,19 @@ def _is_good_exit(raised: object) -> bool:
     return True
 
 
+class Driver(Protocol):
+    """Changes a participant's place. Only the package's thread may call it."""
+
+    def give_up(self, one: "Participant", reason: str) -> None: ...
+
+    def release(self, one: "Participant") -> None: ...
+
+    async def publish(self, one: "Participant", value: str) -> None: ...
+
+
 class Participant:
-    def __init__(self, lease: "Lease", member: Member, wish: Wish) -> None:
-        self.lease, self.member, self.wish = lease, member, wish
+    def __init__(self, driver: Driver, runtime: Runtime, rules: LeaseRules, member: Member, wish: Wish) -> None:
+        self.driver, self.runtime, self.rules, self.member, self.wish = driver, runtime, rules, member, wish
         self.slot = 0
         #: The token and the slot of each further latch of a group.
         self.others: list[tuple[int, int]] = []
@@ -102,22 +110,21 @@ class Participant:
 
     @property
     def deadline(self) -> float:
-        return self.lease.rules.deadline_of(self.member)
+        return self.rules.deadline_of(self.member)
 
     @property
     def time_left(self) -> float:
         """The seconds until the grant ends, unless a renewal comes."""
-        return self.deadline - self.lease.rules.lead - now()
+        return self.deadline - self.rules.lead - now()
 
     def fault(self) -> LatchError | None:
         """Why the grant is over, by the clock alone if need be. Any thread may ask."""
-        lease = self.lease
-        if not self.error and lease.runtime.is_inherited:
+        if not self.error and self.runtime.is_inherited:
             self.error = loss("forked")
-        elif not self.error and (reason := lease.rules.fault(self.member, now())):
+        elif not self.error and (reason := self.rules.fault(self.member, now())):
             # The package's thread may have read the clock earlier, and take a renewal. This answer stays all the same.
             self.error = self.error or loss(reason)
-            lease.runtime.post(None, lease.give_up, self, reason)
+            self.runtime.post(None, self.driver.give_up, self, reason)
         return self.error
 
     def check(self) -> None:
@@ -160,7 +167,7 @@ class Participant:
         self.is_drain_over, self.drain_end = not drain.remaining_ms, now() + drain.remaining_ms / 1000
         yields = wish.steps_down or wish.is_ranked
         if self.is_drain_over and not was_over and not yields and self.member.drain == "preemption":
-            self.lease.runtime.log.warning(_OVERDUE, wish.latch.name, wish.site)
+            self.runtime.log.warning(_OVERDUE, wish.latch.name, wish.site)
 
     @property
     def is_running_block(self) -> bool:

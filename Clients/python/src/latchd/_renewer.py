@@ -3,18 +3,18 @@
 import asyncio
 import collections
 import itertools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import Any
 
 from ._calls import KEEP_ALIVE
 from ._connection import Call
 from ._errors import BROKEN, Failure
 from ._hosts import chance
+from ._nodes import Nodes
 from ._retry import PATIENCE
+from ._rules import LeaseRules
 from ._runtime import fulfil, now
 from .v1 import latch_pb2 as wire
-
-if TYPE_CHECKING:
-    from ._lease import Lease
 
 Stream = Call[wire.KeepAliveResponse]
 
@@ -22,8 +22,17 @@ Stream = Call[wire.KeepAliveResponse]
 class Renewer:
     """Renewals stay in one long stream. A late one gets further streams, and the winner's becomes the long one."""
 
-    def __init__(self, lease: "Lease") -> None:
-        self._lease, self._nodes, self._loop, self._race = lease, lease.nodes, lease.runtime.loop, lease.rules.race
+    def __init__(
+        self,
+        nodes: Nodes,
+        rules: LeaseRules,
+        tasks: set[asyncio.Task[Any]],
+        beat: Callable[[int, float], wire.KeepAliveRequest],
+        renewed: Callable[[int, float, wire.KeepAliveResponse | None], None],
+    ) -> None:
+        """`beat` and `renewed` get the number and the sending of a try, and tell `rules`. The caller ends `tasks`."""
+        self._nodes, self._loop, self._rules, self._race = nodes, nodes.runtime.loop, rules, rules.race
+        self._tasks, self._beat, self._renewed = tasks, beat, renewed
         self._numbers = itertools.count(1)
         self._long: Stream | None = None
         #: The streams with a try that has no answer. None has two.
@@ -44,10 +53,10 @@ class Renewer:
     async def step(self) -> None:
         """Sends a try that is due, or waits for a second at most."""
         # Time stands still for the further tries of a turn. So the sockets are read between two, even slow ones.
-        moment, due = self._loop.lanes_began if self._race.open else now(), self._lease.rules.renew_at
+        moment, due = self._loop.lanes_began if self._race.open else now(), self._rules.renew_at
         planned = max(due, self._yields_until) if self._race.open else due
         if planned <= moment:
-            if not self._race.open or not (wait := self._loop.turns.take(moment, due, planned, self._lease.ttl)):
+            if not self._race.open or not (wait := self._loop.turns.take(moment, due, planned, self._rules.ttl)):
                 return self._send(self._choose())
             planned = self._yields_until = now() + wait * (1 + chance())
         self._change = self._loop.create_future()
@@ -79,13 +88,13 @@ class Renewer:
         self._newest = sent
         self._open.add(stream)
         self._loop.way.awaited.add(self)
-        self._lease.spawn(self._hear(stream, number, sent), self._loop.renewals)
-        stream.send(self._lease.beat(number, sent).SerializeToString())
+        self._nodes.runtime.spawn(self._hear(stream, number, sent), self._loop.renewals, self._tasks)
+        stream.send(self._beat(number, sent).SerializeToString())
 
     async def _hear(self, stream: Stream, number: int, sent: float) -> None:
         answer: wire.KeepAliveResponse | None
         try:
-            answer = await stream.read(min(max(self._lease.ttl, 1), PATIENCE))
+            answer = await stream.read(min(max(self._rules.ttl, 1), PATIENCE))
             if answer.sequence != number:
                 raise Failure(BROKEN, "the answer belongs to another renewal")
         except Failure as failure:
@@ -95,8 +104,8 @@ class Renewer:
                 self._nodes.demote(stream.endpoint, failure)
         self._open.discard(stream)
         may_win = number in self._race.open
-        self._lease.renewed(number, sent, answer)
-        if may_win and not self._race.tries and not self._lease.rules.is_over:
+        self._renewed(number, sent, answer)
+        if may_win and not self._race.tries and not self._rules.is_over:
             self._win(stream, sent)
         elif stream is not self._long:
             if answer and stream.endpoint in self._nodes.direct and stream.endpoint != self._nodes.order[0]:

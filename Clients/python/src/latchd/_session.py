@@ -31,7 +31,8 @@ class Session(Lease):
         self, nodes: Nodes, opened: wire.OpenSessionResponse, ttl: float, sent: float, forget: Callable[[Lease], None]
     ) -> None:
         self._session = opened.session
-        super().__init__(nodes, opened.session.id, ttl, sent, opened.life.valid_for_ms, forget)
+        granted = wire.GrantLeaseResponse(lease_id=opened.session.id, valid_for_ms=opened.life.valid_for_ms)
+        super().__init__(nodes, granted, ttl, sent, forget)
 
     def _start(self) -> None:
         # Join has no time limit of its own.

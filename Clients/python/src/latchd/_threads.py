@@ -280,7 +280,7 @@ class Election:
             self._one.signal(GrantLost("the election is closed", "released"))
             if not self._has_loop and not self._has_block:
                 # No later step may come, so the work has the rest of the TTL.
-                self._one.lease.give_up(self._one, "released")
+                self._one.driver.give_up(self._one, "released")
             self._core.runtime.loop.call_later(LONG_WAIT, self._log_wait, self._one)
         return self._core.release(self._one if is_work_over else None)
 
