@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import tempfile
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
@@ -86,7 +87,8 @@ class Stage(contextlib.ExitStack):
         return output
 
     def await_status(self, line, status):
-        until(f"status {status} of `{line}`", PATIENCE, lambda: self.result(line)[0] == status)
+        # Each try starts a program, which would keep a core busy.
+        until(f"status {status} of `{line}`", PATIENCE, lambda: self.result(line)[0] == status or time.sleep(0.5))
 
     def await_file(self, name):
         until(f"the file {name}", PATIENCE, (self.folder / name).exists)

@@ -48,7 +48,9 @@ class Round:
         # The pairs of an act and a kind of worker that the round must show.
         self.wanted = []
         self.folder, self.stack, self.staff, self.mix = folder, stack, [], None
-        self.environment = dict(os.environ, PYTHONPATH=f"{options.clients}/python/src", SWIFT_BACKTRACE="enable=no")
+        self.environment = dict(os.environ, SWIFT_BACKTRACE="enable=no")
+        if options.is_released:
+            self.environment["PYTHONPATH"] = f"{options.clients}/python/src"
         self.workers = [self.employ(f"{kind}-{team}") for kind, team in itertools.product(options.kinds, "ab")]
         self.witness = self.employ("go-witness")
         self.client = stack.enter_context(latchd.Client(nodes.endpoints, tls=nodes.tls or ""))
@@ -156,8 +158,11 @@ class Round:
         self.wait(lambda: time.monotonic() < end)
 
     def participants(self):
-        # The callers poll, and each question starts a process.
-        time.sleep(0.1)
+        # The callers poll, and the list is long.
+        time.sleep(0.2)
+        # The nodes of 0.3 do not speak Connect.
+        if not self.options.is_released:
+            return [(latch, name) for latch, names in self.nodes.queues().items() for name in names]
         latches = json.loads(self.nodes.latchctl("list", "--json"))["latches"]
         return [(latch["name"], name) for latch in latches for name in latch["participants"]]
 

@@ -2,6 +2,8 @@
 """Plays each scene on a pseudo-terminal, with flock and with `latchctl run`, and compares the results.
 
     compare.py FOLDER-OF-PROGRAMS [NUMBER-OF-A-SCENE...]
+
+With LATCH_LONG there are more scenes, and they have other numbers.
 """
 import contextlib
 import signal
@@ -37,14 +39,11 @@ class Latchctl:
             "LIMITED": f"{run} --ttl 10m --max-time {brief}s {name} --",
             "OTHER": f"{run} --ttl 10m {name}b --", "PATIENT": f"latchctl run --timeout 30s --kill-grace 2m --ttl 10m {name} --"}
 
-    def queue(self, name):
-        return self.nodes.participants(name) if name in self.nodes.latchctl("list").split() else []
-
     def has_waiter(self):
-        return len(self.queue(self.name)) > 1
+        return len(self.nodes.queues(self.name).get(self.name, ())) > 1
 
     def is_free(self):
-        return not self.queue(self.name) and not self.queue(self.name + "b")
+        return not any(self.nodes.queues(self.name).values())
 
 
 def play(scene, nodes, tool):

@@ -2,6 +2,7 @@
 import collections
 import functools
 import http.client
+import json
 import ssl
 import subprocess
 import urllib.error
@@ -16,11 +17,13 @@ GRPC_HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-@functools.cache
-def opener_with(certificate: str) -> urllib.request.OpenerDirector:
+def new_opener(certificate: str) -> urllib.request.OpenerDirector:
     context = ssl.create_default_context(cafile=f"{certificate}/ca.crt")
     context.load_cert_chain(f"{certificate}/tls.crt", f"{certificate}/tls.key")
     return urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+
+
+opener_with = functools.cache(new_opener)
 
 
 def get(url: str, seconds: float = 3, certificate: str = "") -> tuple[int, str]:
@@ -32,6 +35,18 @@ def get(url: str, seconds: float = 3, certificate: str = "") -> tuple[int, str]:
         return error.code, error.read().decode()
     except (OSError, http.client.HTTPException):
         return 0, ""
+
+
+def post(url: str, body: object, certificate: str = "") -> tuple[int, Any]:
+    """Makes a call in JSON. It reads the certificate again, which may have been rotated."""
+    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
+    try:
+        with (new_opener(certificate) if certificate else OPENER).open(request, timeout=15) as answer:
+            return answer.status, json.load(answer)
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+    except (OSError, http.client.HTTPException) as error:
+        return 0, str(error)
 
 
 def decoded(message: bytes) -> dict[int, Any]:

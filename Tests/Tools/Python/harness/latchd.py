@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from .asking import call, decoded, get
+from .asking import call, decoded, get, post
 from .servers import ROOT, Host, Servers
-from .waiting import IS_LONG, expect, until
+from .waiting import IS_LONG, NoAnswer, expect, until
 
 # Raft's times for a test beside other work: a node that waits for a processor causes no election.
 CALM_RAFT = "raft: {heartbeat: 200ms, election_timeout: 1600ms..2400ms}\n"
@@ -134,9 +134,30 @@ class Latchd(Servers):
     def latchctl(self, *words: str) -> str:
         return self.run("latchctl", *words, "--timeout", "30s")
 
+    def read(self, method: str, **fields: object) -> Any:
+        """Asks one node after the other, without the cost of starting latchctl. The nodes must speak Connect."""
+        def ask() -> list[Any]:
+            for address in self.addresses.values():
+                status, answer = post(f"{self.scheme}://{address}/latchd.v1.{method}", fields,
+                                      f"{self.folder}/admin" if self.is_secure else "")
+                if status == 200:
+                    return [answer]
+            raise NoAnswer(answer)
+
+        return until(f"an answer to {method}", self.patience, ask)[0]
+
+    def queues(self, prefix: str = "") -> dict[str, list[str]]:
+        """The participants of each latch whose name has this prefix."""
+        found, token = {}, ""
+        while True:
+            page = self.read("Cluster/ListLatches", namespace="default", prefix=prefix, pageToken=token)
+            found |= {one["name"]: one["state"].get("participants", []) for one in page.get("latches", ())}
+            if not (token := page.get("nextPageToken", "")):
+                return found
+
     def participants(self, latch: str) -> list[str]:
         """The names in the queue of a latch that exists."""
-        return [one["name"] for one in json.loads(self.latchctl("queue", latch, "--json"))["participants"]]
+        return list(self.read("Cluster/GetLatch", namespace="default", name=latch)["latch"]["state"].get("participants", ()))
 
     def backup(self) -> int:
         """Makes a backup through the leader, and returns its bytes."""

@@ -21,8 +21,8 @@ POLLERS = ("java",)
 def commands(programs, go):
     """The command line of each kind of worker. `programs` is the folder of latchctl, and `go` the built worker."""
     python = {way: [sys.executable, f"{WORKERS}/worker.py", way] for way in ("threads", "asyncio")}
-    return python | {"go": [go], "swift": [f"{programs}/latchworker"], "java": [f"{WORKERS}/java-worker"],
-                     "run": [f"{programs}/latchctl", "run"]}
+    return python | {"go": [go], "swift": [f"{programs}/latchworker"], "run": [f"{programs}/latchctl", "run"],
+                     "java": [sys.executable, "-IS", f"{WORKERS}/java-worker"]}
 
 
 class Runner:
