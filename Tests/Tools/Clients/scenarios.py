@@ -33,6 +33,7 @@ from guarded import (
     guarded_crash,
 )
 from harness import (
+    IS_LONG,
     PATIENCE,
     RELEASED_BACKUP,
     calm_nodes,
@@ -422,6 +423,8 @@ OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over,
           asked_holder, refused_preemption, endings_long_step, endings_close, endings_drain, endings_outage, mixture_is_over,
           jeopardy_in_a_full_proxy, idle_stream_ends, slow_writes, hung_disk_behind_a_balancer, guard_keeps_a_living_lease,
           guard_forgets_an_expired_lease)
+# In the short form these get a single node without TLS, which halves the cost of their workers.
+PLAIN = (slots_and_interval, paused_client, eviction, preferred_leader)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 
@@ -453,17 +456,19 @@ def main():
         parser.error(f"no such scenario: {', '.join(sorted(unknown))}")
     commands = {name: shlex.split(command) for name, _, command in (one.partition("=") for one in options.runner)}
     names = options.scenarios or [name for name, one in SCENARIOS.items() if one in MAIN or not options.main]
-    failed, nodes = 0, None
+    failed, clusters = 0, {}
     with ExitStack() as stack:
         for name in names:
             began = time.monotonic()
-            nodes = nodes or stack.enter_context(calm_nodes(options.bin))
-            failure = play(name, nodes, commands, is_timed=not options.main)
+            is_plain = options.main and not IS_LONG and SCENARIOS[name] in PLAIN
+            if is_plain not in clusters:
+                clusters[is_plain] = stack.enter_context(calm_nodes(options.bin, not is_plain, 1 if is_plain else 3))
+            failure = play(name, clusters[is_plain], commands, is_timed=not options.main)
             print("✘" if failure else "✔", name, f"({time.monotonic() - began:.1f} s)", failure or "", flush=True)
             if failure:
                 # The fault may still be there.
                 stack.close()
-                failed, nodes = failed + 1, None
+                failed, clusters = failed + 1, {}
     print(f"{', '.join(commands)}: {len(names) - failed} passed, {failed} failed")
     return 1 if failed else 0
 

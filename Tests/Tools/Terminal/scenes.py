@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from signal import SIGINT, SIGKILL, SIGSTOP, SIGTERM
 
-from harness import expect
+from harness import IS_LONG, expect
 from terminal import Terminal, facts
 
 PYTHON = f"#!{sys.executable} -S\n"
@@ -115,14 +115,21 @@ CALLERS = [
 BUSY = "setsid -f $LOCK work; until [ -s notes ]; do sleep 0.02; done; "
 STATE = "grep -E 'Sig(Ign|Blk)' /proc/self/status >> notes"
 
+
+def callers(short, more):
+    """The short form has each caller and each key, but not each pair of them."""
+    return [CALLERS[n] for n in short + more * IS_LONG]
+
+
 SCENES = [
-    *(Scene(caller.format("work"), [ready, CTRL_C, prompt]) for caller in CALLERS if "make" not in caller),
+    *(Scene(caller.format("work"), [ready, CTRL_C, prompt]) for caller in callers([0, 1, 2, 3, 5, 6, 9], [7, 8, 10, 11])),
     # An interrupted make fails with 130 or with 2, also under flock.
     Scene("sh -c 'trap : INT; ! make COMMAND=work'", [ready, CTRL_C, prompt]),
-    *(Scene(caller.format("ask"), [ready, "a\nb\n" if "1 2" in caller else "a\n", prompt]) for caller in CALLERS),
-    *(Scene(CALLERS[n].format("work"), [ready, CTRL_BACKSLASH, prompt]) for n in (0, 1, 2, 6)),
-    *(Scene(CALLERS[n].format("work"), [ready, CTRL_Z, prompt, stopped("work"), halted, go, "fg\n", prompt])
-      for n in (0, 1, 4, 6, 9, 11)),
+    *(Scene(caller.format("ask"), [ready, "a\nb\n" if "1 2" in caller else "a\n", prompt])
+      for caller in callers([0, 7, 8, 10, 11], [1, 2, 3, 4, 5, 6, 9])),
+    *(Scene(caller.format("work"), [ready, CTRL_BACKSLASH, prompt]) for caller in callers([1, 6], [0, 2])),
+    *(Scene(caller.format("work"), [ready, CTRL_Z, prompt, stopped("work"), halted, go, "fg\n", prompt])
+      for caller in callers([0, 4, 9], [1, 6, 11])),
     *(Scene(line, [ready, hang_up]) for line in ("$LOCK work", "bash script work", "exec $LOCK work")),
     Scene("nohup $LOCK work", [ready, hang_up, gone("bash"), go]),
     Scene("bash script work", [ready, CTRL_Z, prompt, "bg\n", prompt, go]),
