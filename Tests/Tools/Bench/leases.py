@@ -1,6 +1,7 @@
 """What leases and held latches cost, and whether holders keep their latches under overload."""
 
 import os
+import re
 import sys
 import time
 from collections.abc import Callable
@@ -9,29 +10,52 @@ from functools import partial
 
 from harness import NODES, Latchd, until
 from harness.latchd import SESSIONS
-from run import HERE, RELEASED, SYSTEMS, Run, figure, ratio, running, table, verdict
+from run import (
+    HERE,
+    RELEASED,
+    SYSTEMS,
+    Run,
+    figure,
+    latchd_nodes,
+    ratio,
+    running,
+    table,
+    verdict,
+)
 
 HOLDERS, HOLDER_TTL = 30, "2s"
 # The latches of one lease in `lockload hold`.
 LATCHES_PER_LEASE = 100_000
 
 
+def slowest_persist(cluster: Latchd, node: int) -> str:
+    """The bucket of the node's longest wait for its storage thread, in ms."""
+    buckets = re.findall(r'(?m)^latchd_persist_duration_seconds_bucket{le="(\S+)"} (\d+)', cluster.page(node, "metrics"))
+    bounds = [0, *(float(bound) * 1e3 for bound, _ in buckets)]
+    last = [count for _, count in buckets].index(buckets[-1][1])
+    return f"{bounds[last]:g}–{bounds[last + 1]:g}"
+
+
 def tails(run: Run) -> None:
     """The slowest renewal beside the slowest plain write. Both wait for the same disks."""
     rows = []
-    with run.latchd("acquire") as cluster:
-        for first, through in enumerate(("the leader", "a follower")):
+    for first, through in enumerate(("the leader", "a follower")):
+        # The last cluster's data may still be on its way to the disk.
+        os.sync()
+        with latchd_nodes(run.bin, has_sites=True) as cluster:
             with running(run.lockload(
                 "tails", "acquire", cluster.endpoints_from_leader(first), clients=run.sessions, ttl="1h",
             )) as load:
                 load.read()
                 result = load.read()
+            disks = ", ".join(slowest_persist(cluster, node) for node in cluster.ids)
             times = [result[f"{kind}_{what}_ms"] for kind in ("renewal", "write") for what in ("p50", "max")]
             share = result["renewal_max_ms"] / result["write_max_ms"]
-            rows.append([through, *(figure(one, 1) for one in times), figure(share, 2), verdict(share <= 2)])
+            rows.append([through, *(figure(one, 1) for one in times), figure(share, 2), verdict(share <= 2), disks])
     table(
         f"{run.sessions:,} lone renewals and as many plain writes, in ms",
-        ["Through", "renewal, median", "worst", "write, median", "worst", "worst to worst", "at most 2"], rows)
+        ["Through", "renewal, median", "worst", "write, median", "worst", "worst to worst", "at most 2",
+         "worst disk write of each node"], rows)
 
 
 def renewal(run: Run) -> None:
