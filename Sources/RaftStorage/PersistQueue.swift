@@ -19,6 +19,8 @@ final class PersistQueue: @unchecked Sendable {
     typealias Preparation = (image: MachineImage, done: @Sendable () -> Void)
 
     private let condition = NSCondition()
+    /// Wakes the writer. The condition would cost one more system call for each step.
+    private let wakeUp: DispatchSemaphore = DispatchSemaphore(value: 0)
     private var phase = Phase.open
     private var waiting: [Persist] = []
     private var preparations: [Preparation] = []
@@ -38,19 +40,19 @@ final class PersistQueue: @unchecked Sendable {
     var hasWaiting: Bool { locked { !waiting.isEmpty } }
 
     /// Adds a step. After a close or a failure, the step is dropped and never acknowledged.
-    func add(_ persist: Persist) { add { waiting.append(persist) } }
+    func add(_ persist: Persist) { change { waiting.append(persist) } }
 
-    func add(_ preparation: Preparation) { add { preparations.append(preparation) } }
+    func add(_ preparation: Preparation) { change { preparations.append(preparation) } }
 
-    private func add(by append: () -> Void) {
+    private func change(by body: () -> Void) {
         let mustWake = locked {
             guard phase == .open else { return false }
-            append()
+            body()
             defer { isWriterAsleep = false }
             return isWriterAsleep
         }
         // Signals outside the lock. Otherwise the writer would wake up only to wait for the lock.
-        if mustWake { condition.broadcast() }
+        if mustWake { wakeUp.signal() }
     }
 
     /// Takes all work. If `waits` is true, waits until there is some. Returns nil when the queue is
@@ -60,9 +62,10 @@ final class PersistQueue: @unchecked Sendable {
             inFlight = 0
             while waits, waiting.isEmpty, preparations.isEmpty, phase == .open {
                 isWriterAsleep = true
-                condition.wait()
+                condition.unlock()
+                wakeUp.wait()
+                condition.lock()
             }
-            isWriterAsleep = false
             guard !waiting.isEmpty || phase == .open else { return nil }
             defer { (waiting, preparations) = ([], []) }
             inFlight = waiting.count
@@ -71,12 +74,7 @@ final class PersistQueue: @unchecked Sendable {
     }
 
     /// Accepts no more steps. The writer ends once it has written the remaining ones.
-    func close() {
-        locked {
-            if phase == .open { phase = .closing }
-            condition.broadcast()
-        }
-    }
+    func close() { change { phase = .closing } }
 
     /// Notes that the writer has ended, and drops the remaining steps.
     func finish() {
