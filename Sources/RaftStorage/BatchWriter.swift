@@ -9,6 +9,7 @@ struct BatchWriter {
     private let database: Database
     private let options: StorageOptions
     private let watermark: Watermark
+    private let transaction: Transaction
     private let insertRun: Insertion
     private let replaceState: Insertion
     private let deleteFrom: Statement
@@ -26,6 +27,7 @@ struct BatchWriter {
         self.watermark = watermark
         self.options = options
         level = try database.integer("PRAGMA user_version") ?? 0
+        transaction = try Transaction(database)
         insertRun = try Insertion(into: .log, of: database)
         replaceState = try Insertion(into: .state, of: database, replaces: true)
         deleteFrom = try Statement(database, "DELETE FROM log WHERE first_index >= ?")
@@ -36,7 +38,7 @@ struct BatchWriter {
     /// Writes one transaction, then the watermark. Afterwards everything in the batch is durable
     /// and may be acknowledged.
     mutating func commit(_ batch: MergedBatch) throws {
-        try database.inTransaction { try write(batch) }
+        try transaction.run { try write(batch) }
         try watermark.record(batch.state.sequence)
         state = batch.state
         level = max(level, Int64(batch.level))

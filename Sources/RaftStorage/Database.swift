@@ -79,19 +79,6 @@ final class Database {
         return value
     }
 
-    /// Runs `body` as one transaction. Afterwards all of it is durable, or nothing has changed.
-    func inTransaction(_ body: () throws -> Void) throws {
-        try execute("BEGIN IMMEDIATE")
-        do {
-            try body()
-            try execute("COMMIT")
-        } catch {
-            // SQLite rolls back by itself after some errors. The first error is the one to report.
-            if sqlite3_get_autocommit(handle) == 0 { try? execute("ROLLBACK") }
-            throw error
-        }
-    }
-
     /// Copies the write-ahead log into the database. Then empties the log's file if `truncates` is
     /// true.
     func checkpoint(truncates: Bool = false) throws {
@@ -109,6 +96,32 @@ final class Database {
     private static func message(of handle: OpaquePointer?, _ code: CInt) -> String {
         // Without a handle, SQLite had no memory. The text of the code says so.
         String(cString: handle.map { sqlite3_errmsg($0) } ?? sqlite3_errstr(code))
+    }
+}
+
+/// The prepared statements that begin and end a transaction.
+struct Transaction {
+    private let database: Database
+    private let begin: Statement
+    private let commit: Statement
+
+    init(_ database: Database) throws {
+        self.database = database
+        begin = try Statement(database, "BEGIN IMMEDIATE")
+        commit = try Statement(database, "COMMIT")
+    }
+
+    /// Runs `body` as one transaction. Afterwards all of it is durable, or nothing has changed.
+    func run(_ body: () throws -> Void) throws {
+        try begin.run([])
+        do {
+            try body()
+            try commit.run([])
+        } catch {
+            // SQLite rolls back by itself after some errors. The first error is the one to report.
+            if sqlite3_get_autocommit(database.handle) == 0 { try? database.execute("ROLLBACK") }
+            throw error
+        }
     }
 }
 

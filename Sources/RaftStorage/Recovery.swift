@@ -51,7 +51,7 @@ struct Recovery {
         let watermark = try Watermark.create(in: directory, dataID: row.dataID)
         var state = StateRow()
         state.sequence = 1
-        try database.inTransaction {
+        try Transaction(database).run {
             try Schema.create(in: database)
             try row.insert(into: database)
             try Insertion(into: .state, of: database).run(state.values)

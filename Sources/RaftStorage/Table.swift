@@ -51,13 +51,13 @@ struct Table: Sendable {
         for value in values {
             switch value {
             case .null: break
-            case .integer(let integer): crc.update(integer)
+            case .integer(let integer): crc.update(UInt64(bitPattern: integer))
             case .real(let real): crc.update(real.bitPattern)
             case .text(let text):
                 crc.update(text.utf8.count)
                 crc.update(Array(text.utf8))
             case .blob(let bytes):
-                crc.update(bytes.count)
+                crc.update(UInt64(bytes.count))
                 crc.update(bytes)
             }
         }

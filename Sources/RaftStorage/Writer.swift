@@ -16,24 +16,28 @@ struct Writer: Sendable {
     /// second fsync would still report success.
     func run(onPersisted: (PersistID) -> Void) throws(StorageFailure) {
         try connection.use { database in
-            var writer = try BatchWriter(
-                database, state: state, watermark: watermark, options: options)
-            let checkpointer = Checkpointer(database, options: options)
-            var awaiting: [@Sendable () -> Void] = []
-            while let (persists, preparations) = queue.takeAll(waits: !writer.isPreparing) {
-                for (image, done) in preparations {
-                    try writer.prepare(image)
-                    awaiting.append(done)
-                }
-                var batch = MergedBatch(after: writer.state)
-                for persist in persists { try batch.add(persist) }
-                try checkpointer.commitWillBegin()
-                try writer.commit(batch)
-                if !persists.isEmpty { onPersisted(batch.newestID) }
-                while !writer.isPreparing, let done = awaiting.popLast() { done() }
-                try checkpointer.commitDidEnd(othersWait: queue.hasWaiting)
-            }
-            try writer.mark(isOpen: false)
+            try JoinedWrites.within(database) { try write(to: database, onPersisted: onPersisted) }
         }
+    }
+
+    private func write(to database: Database, onPersisted: (PersistID) -> Void) throws {
+        var writer = try BatchWriter(
+            database, state: state, watermark: watermark, options: options)
+        let checkpointer = Checkpointer(database, options: options)
+        var awaiting: [@Sendable () -> Void] = []
+        while let (persists, preparations) = queue.takeAll(waits: !writer.isPreparing) {
+            for (image, done) in preparations {
+                try writer.prepare(image)
+                awaiting.append(done)
+            }
+            var batch = MergedBatch(after: writer.state)
+            for persist in persists { try batch.add(persist) }
+            try checkpointer.commitWillBegin()
+            try writer.commit(batch)
+            if !persists.isEmpty { onPersisted(batch.newestID) }
+            while !writer.isPreparing, let done = awaiting.popLast() { done() }
+            try checkpointer.commitDidEnd(othersWait: queue.hasWaiting)
+        }
+        try writer.mark(isOpen: false)
     }
 }

@@ -39,11 +39,24 @@ struct DirectedCutTests {
         #expect(recoveries > 0)
     }
 
+    @Test("a small transaction is one write to the write-ahead log, its sync, and the watermark")
+    func joinedWrites() {
+        let life = Stories.append.run(sample: 0)
+        let letters = life.operations.map { operation in
+            if case .write(let path, _, _) = operation {
+                return path.hasSuffix("-wal") ? "w" : path.hasSuffix("watermark") ? "m" : "."
+            }
+            if case .synchronize(let path) = operation, path.hasSuffix("-wal") { return "s" }
+            return "."
+        }
+        #expect(letters.joined().contains("wsmwsmwsmwsmwsm"), "\(letters.joined())")
+    }
+
     private func report(
         _ verdict: Verdict, _ kind: String, _ life: Life.Result, at cut: Cut
     ) {
         let story = Story(
-            reproduction: "swift test --filter DirectedCutTests",
+            reproduction: "make test ONLY=DirectedCutTests",
             complaint: "\(kind): \(verdict.complaint ?? "")", operations: life.operations,
             cut: cut.operation)
         Issue.record("\(story)")
