@@ -1,5 +1,9 @@
 """Parts of the Python package that need no node."""
+import ast
 import asyncio
+import graphlib
+import importlib.util
+import pathlib
 import random
 import socket
 import threading
@@ -15,6 +19,23 @@ PATIENCE = 20
 
 
 class Parts(unittest.TestCase):
+    def test_the_modules_have_no_import_cycle_not_even_for_types_or_in_functions(self):
+        files = pathlib.Path(latchd.__file__).parent.glob("*.py")
+        modules = {f"latchd.{file.stem}".removesuffix(".__init__"): file for file in files}
+
+        def imports(file):
+            for node in ast.walk(ast.parse(file.read_bytes())):
+                if isinstance(node, ast.Import):
+                    yield from (one.name for one in node.names)
+                elif isinstance(node, ast.ImportFrom):
+                    base = importlib.util.resolve_name("." * node.level + (node.module or ""), "latchd")
+                    yield from (name if (name := f"{base}.{one.name}") in modules else base for one in node.names)
+
+        graph = {name: set(imports(file)) for name, file in modules.items()}
+        self.assertLessEqual({"latchd._calls", "latchd._participant"}, graph["latchd._lease"])
+        # Its error names the modules of a cycle.
+        graphlib.TopologicalSorter(graph).prepare()
+
     def test_a_backlog_of_calls_stands_before_no_release_and_no_timer(self):
         runtime, order, done = latchd._runtime.current(), [], threading.Event()
         loop = runtime.loop
