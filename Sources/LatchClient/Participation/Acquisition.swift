@@ -47,7 +47,7 @@ final class Acquisition: Sendable {
     var calls: Calls { lease.calls }
     var report: ParticipationReport { look { member, _ in member.report } }
     private var isPlaced: Bool { look { member, _ in member.isPlaced } }
-    private var requestID: UInt64 { state.withLock { $0.requestID } }
+    var requestID: UInt64 { state.withLock { $0.requestID } }
 
     // MARK: The member in the rules
 
@@ -104,11 +104,7 @@ final class Acquisition: Sendable {
     func join(_ rules: inout LeaseRules, at now: ContinuousClock.Instant) -> UInt64 {
         state.withLock { state in
             state.requestID = rules.join(request, after: state.member.report.unseen, at: now)
-            if lease.session != nil {
-                rules.update(state.requestID, at: now) {
-                    $0.report.sessionID = lease.id; return []
-                }
-            }
+            lease.session?.identify(state.requestID, in: &rules, at: now)
             return state.requestID
         }
     }
@@ -127,13 +123,7 @@ final class Acquisition: Sendable {
         if let index = notice.withdrawal {
             LibraryThread.releases.start { await self.outlast(withdrawal: index) }
         }
-        if let last = notice.last, lease.session != nil {
-            // The work of a former holder may still run. Its caller leaves, or its session expires.
-            lease.close()
-            if !last.tracker.hasBegun, last.tracker.end != .resigned {
-                LibraryThread.releases.start { await self.tryToLeave() }
-            }
-        }
+        if let last = notice.last { lease.session?.noteEnd(of: self, last.tracker) }
         alarm.ring()
         watchers.ring()
     }
@@ -145,8 +135,7 @@ final class Acquisition: Sendable {
     /// is in ``report``, and a failed Join throws.
     func run() async throws {
         defer { if look({ member, _ in member.release != .afterBlock }) { abandon() } }
-        // The user of a hold ends a Join itself, after it has asked for the name of the holder.
-        if lease.session != nil { lease.change { rules, _ in rules.waitWithoutLimit(requestID) } }
+        lease.session?.waitWithoutLimit(self)
         try await follow(untilGrant: false)
     }
 
@@ -171,12 +160,7 @@ final class Acquisition: Sendable {
 
     /// Repeats the Acquire until a node reports a place, and reads that stream to its end.
     private func takePlace() async throws {
-        if let session = lease.session {
-            do { return try await session.join(self) } catch {
-                lease.close()
-                throw error
-            }
-        }
+        if let session = lease.session { return try await session.join(self) }
         var plan = calls.plan
         // Only the keep-alives notice a frozen node soon, and they move the streams of their node.
         plan.wanted = lease.keeper.endpoint
@@ -304,14 +288,7 @@ final class Acquisition: Sendable {
 
     /// Takes no more renewals. A grant ends at its present deadline, and the latch passes on later.
     func abandon() {
-        if lease.session != nil {
-            // Only its owner closes a session, so a waiter stays as it is.
-            guard current.held != nil else {
-                lease.close()
-                return watchers.ring()
-            }
-            lease.keeper.remove(lease)
-        }
+        if let session = lease.session { return session.abandon(self) }
         lease.change { $0.abandon(requestID, at: $1) }
     }
 

@@ -38,11 +38,72 @@ final class JoinedSession: Sendable {
             Latchd_V1_LatchService.Method.CloseSession.descriptor, message, in: attempt)
     }
 
-    /// Takes the place in the queue, and follows it in the background from then on.
-    ///
+    /// Reads the session's part in the answer to a beat.
+    func read(_ lives: [UInt64: Latchd_V1_SessionLife], sentAt: ContinuousClock.Instant)
+        -> SharedLease.Reading
+    {
+        guard let life = lives[wire.id], let answer = Lifetime.Answer(life) else {
+            return (false, { _, _ in })
+        }
+        return (
+            answer != .jeopardy,
+            {
+                $0.renew(
+                    answer, showing: .init(life), isDenied: life.denied, sentAt: sentAt, at: $1)
+            }
+        )
+    }
+
+    // MARK: The member
+
+    /// The queue knows the member by the id of its session. Runs under the lock of the lease.
+    func identify(_ requestID: UInt64, in rules: inout LeaseRules, at now: LeaseRules.Instant) {
+        rules.update(requestID, at: now) { member in
+            member.report.sessionID = wire.id
+            return []
+        }
+    }
+
+    /// The user of a hold ends a Join itself, after it has asked for the name of the holder.
+    func waitWithoutLimit(_ member: Acquisition) {
+        member.lease.change { rules, _ in rules.waitWithoutLimit(member.requestID) }
+    }
+
+    /// Stops the renewals. Only its owner closes a session, so a waiter stays as it is.
+    func abandon(_ member: Acquisition) {
+        let lease: SharedLease = member.lease
+        guard member.current.held != nil else {
+            lease.close()
+            return member.watchers.ring()
+        }
+        lease.keeper.remove(lease)
+        lease.change { $0.abandon(member.requestID, at: $1) }
+    }
+
+    /// The work of a former holder may still run. Its caller leaves, or its session expires.
+    func noteEnd(of member: Acquisition, _ last: ParticipantTracker) {
+        member.lease.close()
+        if !last.hasBegun, last.end != .resigned {
+            LibraryThread.releases.start { await member.tryToLeave() }
+        }
+    }
+
+    // MARK: Join
+
+    /// Takes the place in the queue, and follows it in the background from then on. After a failure
+    /// the session is no longer renewed.
+    func join(_ member: Acquisition) async throws {
+        do {
+            try await takePlace(member)
+        } catch {
+            member.lease.close()
+            throw error
+        }
+    }
+
     /// Attempts share one request id. If a node has stored a refusal for the id (a limit), the next
     /// attempt uses a new id. Once the place is taken, the id stays the same.
-    func join(_ member: Acquisition) async throws {
+    private func takePlace(_ member: Acquisition) async throws {
         let ask: LeaseRules.Ask = member.ask()
         let response = try await calls.perform(calls.planToJoin) {
             attempt -> Latchd_V1_JoinResponse in

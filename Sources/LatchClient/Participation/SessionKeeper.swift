@@ -5,6 +5,12 @@ import Synchronization
 
 /// Renews all leases and sessions of a client over one stream. While a beat is late, further
 /// streams race with it as the ``BeatBook`` says, and all calls follow the winner.
+///
+/// Invariant: an answer renews only the leases of its own beat, and counts from that beat's
+/// sending. Neither a key nor a sequence comes twice, so a late answer cannot meet another lease.
+///
+/// The keeper's lock comes before that of a lease. It changes a lease only without its lock,
+/// because a lease that ends calls ``remove(_:)``.
 final class SessionKeeper: Sendable {
     private struct Stream {
         let endpoint: Endpoint
@@ -18,9 +24,9 @@ final class SessionKeeper: Sendable {
 
     private struct State {
         var book = BeatBook()
+        /// Invariant: `book` has the same keys.
         var sessions: [UInt64: SharedLease] = [:]
-        var keys: [ObjectIdentifier: UInt64] = [:]
-        var lastKey: UInt64 = 0
+        /// Invariant: not nil while there are sessions.
         var running: Task<Void, Never>?
         /// The open streams, by number.
         var streams: [UInt64: Stream] = [:]
@@ -64,10 +70,8 @@ final class SessionKeeper: Sendable {
         let (schedule, confirmedAt) = (session.schedule, session.lifetime.confirmedAt)
         state.withLock { state in
             if state.sessions.isEmpty, state.current == nil { calls.preferLeader() }
-            state.lastKey += 1
-            state.book.add(state.lastKey, schedule: schedule, confirmedAt: confirmedAt)
-            state.sessions[state.lastKey] = session
-            state.keys[ObjectIdentifier(session)] = state.lastKey
+            state.book.add(session.key, schedule: schedule, confirmedAt: confirmedAt)
+            state.sessions[session.key] = session
             // A proxy may have no room for the stream later.
             if state.current == nil, !state.book.race.isRunning { state.current = open(&state) }
             state.running = state.running ?? LibraryThread.renewals.start { await self.run() }
@@ -78,11 +82,8 @@ final class SessionKeeper: Sendable {
     /// Stops the renewal of a session.
     func remove(_ session: SharedLease) {
         state.withLock { state in
-            guard let key = state.keys.removeValue(forKey: ObjectIdentifier(session)) else {
-                return
-            }
-            state.book.remove(key)
-            state.sessions[key] = nil
+            state.book.remove(session.key)
+            state.sessions[session.key] = nil
         }
         alarm.ring()
     }
@@ -177,7 +178,6 @@ final class SessionKeeper: Sendable {
     /// Forgets all sessions, and lets the nodes end the streams.
     private func clear(_ state: inout State) {
         state.book.removeAll()
-        state.keys = [:]
         (state.sessions, state.current, state.fallback, state.tried) = ([:], nil, nil, [:])
         calls.noteRenewal(took: .zero)
         for stream in state.streams.values {

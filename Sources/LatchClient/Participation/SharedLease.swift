@@ -8,6 +8,8 @@ import Synchronization
 /// it was idle for a while.
 final class SharedLease: Sendable {
     typealias Instant = ContinuousClock.Instant
+    /// A part of the answer to a beat. `apply` must run without the keeper's lock.
+    typealias Reading = (isDecided: Bool, apply: (inout LeaseRules, Instant) -> Void)
 
     private struct State {
         var rules: LeaseRules
@@ -24,8 +26,11 @@ final class SharedLease: Sendable {
 
     /// The largest number of acquisitions that are released in the background at the same time.
     private static let parallelReleases = 32
+    private static let lastKey: Atomic<UInt64> = Atomic(0)
 
     let id: UInt64
+    /// Unique in this process. The id is not, because another log may give it out again.
+    let key: UInt64 = SharedLease.lastKey.add(1, ordering: .relaxed).newValue
     /// Nil for a real lease.
     let session: JoinedSession?
     let ticket: CrashTicket?
@@ -183,29 +188,17 @@ final class SharedLease: Sendable {
 
     // MARK: News from the servers
 
-    /// Finds its part in the answer to a beat. `apply` must run without the keeper's lock.
+    /// Finds its part in the answer to a beat.
     func read(
         _ leases: [UInt64: Latchd_V1_LeaseState], _ lives: [UInt64: Latchd_V1_SessionLife],
         sentAt: Instant
-    ) -> (isDecided: Bool, apply: (inout LeaseRules, Instant) -> Void) {
-        if session != nil, let life = lives[id], let answer = Lifetime.Answer(life) {
-            return (
-                answer != .jeopardy,
-                {
-                    $0.renew(
-                        answer, showing: .init(life), isDenied: life.denied, sentAt: sentAt, at: $1)
-                }
-            )
+    ) -> Reading {
+        if let session { return session.read(lives, sentAt: sentAt) }
+        guard let news = leases[id] else { return (false, { $0.noteOmission(at: $1) }) }
+        guard let answer = Lifetime.Answer(news.state, validForMs: news.validForMs) else {
+            return (false, { _, _ in })
         }
-        if session == nil, let news = leases[id],
-            let answer = Lifetime.Answer(news.state, validForMs: news.validForMs)
-        {
-            return (
-                answer != .jeopardy, { $0.receive(answer, .init(news), sentAt: sentAt, at: $1) }
-            )
-        }
-        let isOmitted: Bool = session == nil && leases[id] == nil
-        return (false, { if isOmitted { $0.noteOmission(at: $1) } })
+        return (answer != .jeopardy, { $0.receive(answer, .init(news), sentAt: sentAt, at: $1) })
     }
 
     /// Notes that the servers have ended the lease.
