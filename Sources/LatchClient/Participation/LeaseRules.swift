@@ -260,17 +260,17 @@ package struct LeaseRules: Sendable {
     package mutating func receive(
         _ answer: Lifetime.Answer, _ news: News, sentAt: Instant, at now: Instant
     ) {
-        // A renewal must not move the deadline of a grant that is lost.
-        receive(news, at: now)
-        renew(answer, sentAt: sentAt, at: now)
+        renew(answer, news: news, sentAt: sentAt, at: now)
     }
 
     /// A session has no news. Its answer shows its token, and whether its right is missing.
     mutating func renew(
-        _ answer: Lifetime.Answer, showing token: ParticipantTracker.HeldToken? = nil,
-        isDenied: Bool = false, sentAt: Instant, at now: Instant
+        _ answer: Lifetime.Answer, news: News? = nil,
+        showing token: ParticipantTracker.HeldToken? = nil, isDenied: Bool = false,
+        sentAt: Instant, at now: Instant
     ) {
-        advance(to: now)
+        // A renewal must not move the deadline of a grant that is lost.
+        if let news { receive(news, at: now) } else { advance(to: now) }
         guard answer != .lost else { return finish(at: now) }
         lifetime.receive(answer, sentAt: sentAt)
         appliedAt = now
