@@ -70,17 +70,13 @@ enum Children {
     /// Names the first few of these processes and their descendants. It reads no command line,
     /// which may block or have a password.
     static func names(from roots: [Int32]) -> String {
-        func text(_ path: String) -> String {
-            let bytes: [UInt8] = (try? Descendants.contents(of: path)) ?? []
-            return String(decoding: bytes.dropLast(), as: UTF8.self)
-        }
         var rest: ArraySlice<Int32> = roots[...]
         var found: [String] = []
         while found.count < 8, let pid: Int32 = rest.popFirst() {
-            let name: String = printable(text("/proc/\(pid)/comm"))
+            let bytes: [UInt8] = (try? Descendants.contents(of: "/proc/\(pid)/comm")) ?? []
+            let name: String = printable(String(decoding: bytes.dropLast(), as: UTF8.self))
             found.append("\(name) (\(pid))")
-            let children: String = text("/proc/\(pid)/task/\(pid)/children")
-            let pids: [Int32] = children.split(separator: " ").compactMap { Int32($0) }
+            let pids: [Int32] = (try? ofThread(at: "/proc/\(pid)/task/\(pid)")) ?? []
             rest.append(contentsOf: pids)
         }
         return found.joined(separator: ", ") + (rest.isEmpty ? "" : " and more")
@@ -100,10 +96,7 @@ enum Children {
         }
         var pids: [Int32] = []
         for thread in threads {
-            let path: String = "/proc/\(parent)/task/\(thread)/children"
-            let text: [UInt8] = try Descendants.contents(of: path) ?? []
-            pids += text.split(separator: UInt8(ascii: " "))
-                .compactMap { Int32(String(decoding: $0, as: UTF8.self)) }
+            pids += try ofThread(at: "/proc/\(parent)/task/\(thread)") ?? []
         }
         return pids
     }
@@ -113,15 +106,19 @@ enum Children {
     private static func all() throws(Descendants.Unreadable) -> [Int32] {
         var pids: [Int32] = []
         for thread in try Descendants.numbers(in: "/proc/self/task") {
-            guard let text = try Descendants.contents(of: "/proc/self/task/\(thread)/children")
-            else {
-                // The kernel does not have this file, or the thread has just ended.
+            guard let found: [Int32] = try ofThread(at: "/proc/self/task/\(thread)") else {
                 let own = getpid()
                 return try Descendants(of: own).entries.filter { $0.parent == own }.map(\.pid)
             }
-            pids += text.split(separator: UInt8(ascii: " "))
-                .compactMap { Int32(String(decoding: $0, as: UTF8.self)) }
+            pids += found
         }
         return pids
+    }
+
+    /// Returns the children of one thread. Nil if it has ended, or if the kernel lacks the file.
+    private static func ofThread(at path: String) throws(Descendants.Unreadable) -> [Int32]? {
+        guard let text = try Descendants.contents(of: "\(path)/children") else { return nil }
+        return text.split(separator: UInt8(ascii: " "))
+            .compactMap { Int32(String(decoding: $0, as: UTF8.self)) }
     }
 }
