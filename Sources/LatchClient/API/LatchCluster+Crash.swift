@@ -22,7 +22,7 @@ extension LatchCluster {
         var plan: Calls.Plan = calls.plan
         plan.lane = .releases
         _ = try await calls.perform(plan) { attempt in
-            NodeStatus(try await attempt.cluster.status(.init(), options: attempt.options))
+            try await attempt.cluster.status(.init(), options: attempt.options)
         }
     }
 
