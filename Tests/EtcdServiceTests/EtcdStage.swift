@@ -56,11 +56,7 @@ final class EtcdStage {
             logger: Logger(label: "test") { _ in log })
         service = EtcdService(node: node, life: 99)
         methods = service.methods
-        let shared = EdgeShared(
-            methods: methods, settings: EdgeSettings(), events: EventGate { _ in })
-        connection = Connection(
-            shared: shared, shard: ConnectionShard(loop: loop, shared: shared),
-            client: try shared.admitConnection(from: nil))
+        connection = try Connection.staged(methods, on: loop)
         node.startOnLoop()
     }
 
@@ -83,17 +79,12 @@ final class EtcdStage {
         let package =
             path.hasPrefix("Lock/")
             ? "v3lockpb" : path.hasPrefix("Election/") ? "v3electionpb" : "etcdserverpb"
-        let index = Array("/\(package).\(path)".utf8).withUnsafeBufferPointer {
-            MethodTable(methods: methods).index(of: $0)
+        guard let method = methods.serving("/\(package).\(path)") else {
+            preconditionFailure("the port has no method \(path)")
         }
-        guard let index else { preconditionFailure("the port has no method \(path)") }
-        let call = Call(streamID: 1, method: methods[index], deadline: nil, connection: connection)
-        (call.caller, call.needsLeader) = (caller, needsLeader)
+        let call = connection.stageCall(of: method, as: caller, needsLeader: needsLeader)
         let opened = EtcdCall(call, connection, loop)
         calls.append(opened)
-        if call.method.kind == .bidirectional {
-            call.method.handler(call, UnsafeRawBufferPointer(start: nil, count: 0))
-        }
         return opened
     }
 }
@@ -113,13 +104,7 @@ final class EtcdCall {
     /// - Parameter waits: False leaves the request in the node's inbox.
     @discardableResult
     func send(bytes: [UInt8], waits: Bool = true) -> Self {
-        if call.method.kind == .bidirectional {
-            FramedMessage(prefixing: bytes).bytes.withUnsafeBytes {
-                call.receive($0, isFinal: false)
-            }
-        } else if call.isOpen {
-            bytes.withUnsafeBytes { call.method.handler(call, $0) }
-        }
+        call.stageMessage(bytes)
         if waits { loop.run() }
         return self
     }
@@ -141,24 +126,7 @@ final class EtcdCall {
 
     /// Returns the responses that the client had not read yet.
     func read<Response: SwiftProtobuf.Message>(_ type: Response.Type) throws -> [Response] {
-        var bytes: ArraySlice<UInt8> = []
-        var frame = [UInt8](repeating: 0, count: 1 << 14)
-        while call.bufferedBytes > 0 {
-            switch frame.withUnsafeMutableBytes({ call.fill($0) }) {
-            case .bytes(let count), .last(let count): bytes += frame.prefix(count)
-            case .nothing: preconditionFailure("queued bytes are not sent")
-            }
-        }
-        connection.writableCalls = []
-        call.readerCaughtUp(connection)
-        var responses: [Response] = []
-        while !bytes.isEmpty {
-            let length = bytes.prefix(5).reduce(0) { $0 << 8 | Int($1) }
-            responses.append(
-                try Response(serializedBytes: Array(bytes.dropFirst(5).prefix(length))))
-            bytes = bytes.dropFirst(5 + length)
-        }
-        return responses
+        try connection.takeMessages(of: call).map { try Response(serializedBytes: $0) }
     }
 
     /// The code and the message with which the call has ended, as in "5 not found". "reset" if it
@@ -171,6 +139,67 @@ final class EtcdCall {
         case .trailers(let block):
             block.fields.map { String(decoding: block.bytes[$0.value], as: UTF8.self) }
                 .joined(separator: " ")
+        }
+    }
+}
+
+// MARK: - The client port of every stage
+
+extension [Method] {
+    /// - Parameter path: "/package.Service/Method".
+    func serving(_ path: String) -> Method? {
+        let table = MethodTable(methods: self)
+        return [UInt8](path.utf8).withUnsafeBufferPointer { table.index(of: $0) }.map { self[$0] }
+    }
+}
+
+extension Connection {
+    static func staged(
+        _ methods: [Method], on loop: EmbeddedEventLoop, settings: EdgeSettings = EdgeSettings()
+    ) throws -> Connection {
+        let shared = EdgeShared(methods: methods, settings: settings, events: EventGate { _ in })
+        return Connection(
+            shared: shared, shard: ConnectionShard(loop: loop, shared: shared),
+            client: try shared.admitConnection(from: nil))
+    }
+
+    func stageCall(of method: Method, as caller: Caller, needsLeader: Bool = false) -> Call {
+        let call = Call(streamID: 1, method: method, deadline: nil, connection: self)
+        (call.caller, call.needsLeader) = (caller, needsLeader)
+        if method.kind == .bidirectional { method.handler(call, .init(start: nil, count: 0)) }
+        return call
+    }
+
+    /// Lets the client read, and returns the messages that it had not read yet.
+    func takeMessages(of call: Call) -> [[UInt8]] {
+        var bytes: ArraySlice<UInt8> = []
+        var frame = [UInt8](repeating: 0, count: 1 << 14)
+        while call.bufferedBytes > 0 {
+            switch frame.withUnsafeMutableBytes({ call.fill($0) }) {
+            case .bytes(let count), .last(let count): bytes += frame.prefix(count)
+            case .nothing: preconditionFailure("queued bytes are not sent")
+            }
+        }
+        writableCalls = []
+        call.readerCaughtUp(self)
+        var messages: [[UInt8]] = []
+        while !bytes.isEmpty {
+            let length: Int = bytes.prefix(5).reduce(0) { $0 << 8 | Int($1) }
+            precondition(bytes.first == 0 && bytes.count >= 5 + length, "wrong framing")
+            messages.append(Array(bytes.dropFirst(5).prefix(length)))
+            bytes = bytes.dropFirst(5 + length)
+        }
+        return messages
+    }
+}
+
+extension Call {
+    /// Takes a message of the client.
+    func stageMessage(_ bytes: [UInt8]) {
+        if method.kind == .bidirectional {
+            FramedMessage(prefixing: bytes).bytes.withUnsafeBytes { receive($0, isFinal: false) }
+        } else if isOpen {
+            bytes.withUnsafeBytes { method.handler(self, $0) }
         }
     }
 }

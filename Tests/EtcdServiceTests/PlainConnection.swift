@@ -20,11 +20,8 @@ final class PlainConnection {
         settings.gateway = EtcdService.gateway(of: stage.node)
         settings.sweepsByTimer = false
         change(&settings)
-        let shared = EdgeShared(
-            methods: more + stage.methods, settings: settings, events: EventGate { _ in })
-        shard = ConnectionShard(loop: stage.loop, shared: shared)
-        connection = Connection(
-            shared: shared, shard: shard, client: try shared.admitConnection(from: nil))
+        connection = try Connection.staged(more + stage.methods, on: stage.loop, settings: settings)
+        shard = connection.shard
         channel = EmbeddedChannel(handler: connection, loop: stage.loop)
         channel.connect(to: try SocketAddress(ipAddress: "127.0.0.1", port: 1), promise: nil)
     }

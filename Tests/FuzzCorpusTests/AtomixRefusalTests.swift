@@ -184,7 +184,7 @@ struct AtomixRefusalTests {
             let stage = try ServiceStage("/atomix.controller.ControllerService/GetDatabases")
             stage.send(request)
             #expect(try stage.trailers()?["grpc-status"] == "0")
-            let answer = try #require(try stage.takeMessages().first)
+            let answer = try #require(stage.takeMessages().first)
             let databases = try Atomix_Controller_GetDatabasesResponse(serializedBytes: answer)
                 .databases
             #expect(databases.count == 1 && databases.first?.hasID == true)

@@ -98,7 +98,7 @@ extension ServiceCall {
         _ type: Message.Type, _ stage: ServiceStage
     ) throws(FuzzFinding) -> [Message] {
         var messages: [Message] = []
-        for bytes in try stage.takeMessages() {
+        for bytes in stage.takeMessages() {
             guard let message = try message(type, bytes) else {
                 throw FuzzFinding("an answer is no \(Message.protoMessageName)")
             }

@@ -19,42 +19,25 @@ final class ServiceStage {
     private let loop = EmbeddedEventLoop()
     private let node: LatchNode
     private let connection: Connection
-    private let method: Method
 
     /// - Parameter path: "/package.Service/Method".
     init(_ path: String) throws(FuzzFinding) {
         do {
             node = try LatchNode.staged(NodeSettings(of: 1), on: loop)
             let methods = LatchService(node: node, cluster: "c", version: "0", life: 1).methods
-            let index = Array(path.utf8).withUnsafeBufferPointer {
-                MethodTable(methods: methods).index(of: $0)
-            }
-            guard let index else { throw FuzzFinding("the port has no method \(path)") }
-            method = methods[index]
-            let shared = EdgeShared(
-                methods: [method], settings: EdgeSettings(), events: EventGate { _ in })
-            connection = Connection(
-                shared: shared, shard: ConnectionShard(loop: loop, shared: shared),
-                client: try shared.admitConnection(from: nil))
+            guard let method = methods.serving(path) else { throw FuzzFinding("no \(path)") }
+            connection = try Connection.staged([method], on: loop)
+            call = connection.stageCall(of: method, as: .unchecked)
         } catch {
             throw FuzzFinding("the stage does not stand: \(error)")
         }
-        call = Call(streamID: 1, method: method, deadline: nil, connection: connection)
-        if method.kind == .bidirectional { deliver([]) }
         loop.run()
-    }
-
-    private func deliver(_ message: [UInt8]) {
-        message.withUnsafeBytes { method.handler(call, $0) }
     }
 
     /// Sends a message of the client.
     func send(_ message: [UInt8]) {
         FuzzWork.countRequests()
-        guard method.kind == .bidirectional else { return deliver(message) }
-        FramedMessage(prefixing: message).bytes.withUnsafeBytes {
-            call.receiveMessages($0, connection)
-        }
+        call.stageMessage(message)
     }
 
     /// Ends the client's side of a bidirectional call.
@@ -69,30 +52,7 @@ final class ServiceStage {
         return node.inbox.drain().requests.map(\.request)
     }
 
-    /// Lets the client read, and returns the messages that it had not read yet.
-    func takeMessages() throws(FuzzFinding) -> [[UInt8]] {
-        var bytes: [UInt8] = []
-        var frame = [UInt8](repeating: 0, count: 1 << 14)
-        while call.bufferedBytes > 0 {
-            switch frame.withUnsafeMutableBytes({ call.fill($0) }) {
-            case .bytes(let count), .last(let count): bytes += frame.prefix(count)
-            case .nothing: throw FuzzFinding("queued bytes are not sent")
-            }
-        }
-        connection.writableCalls = []
-        call.readerCaughtUp(connection)
-        var messages: [[UInt8]] = []
-        var reader = InputReader(bytes)
-        while !reader.isEmpty {
-            let (flag, length) = (reader.byte(), Int(reader.number(UInt32.self)))
-            let message = reader.bytes(length)
-            guard flag == 0, message.count == length else {
-                throw FuzzFinding("an answer is framed wrongly")
-            }
-            messages.append(message)
-        }
-        return messages
-    }
+    func takeMessages() -> [[UInt8]] { connection.takeMessages(of: call) }
 
     /// Ends the client's connection, and checks that nothing of the call is left.
     func end() throws(FuzzFinding) {
