@@ -92,7 +92,7 @@ extension TestCluster {
 
     // MARK: Disks and clocks
 
-    private func ordersFile(of id: Int) -> URL { folder.appendingPathComponent("orders\(id)") }
+    func ordersFile(of id: Int) -> URL { folder.appendingPathComponent("orders\(id)") }
 
     /// Changes the orders for a node's disk and clock. They have no effect without a shim.
     package func order(_ id: Int, _ change: @Sendable (inout Shim.Orders) -> Void) throws {
@@ -102,11 +102,11 @@ extension TestCluster {
 
     /// Returns whether a sync of this node has failed since ``forgetFailedSync(of:)``.
     package func hasFailedSync(_ id: Int) -> Bool {
-        shim?.hasFailedSync(orders: ordersFile(of: id)) ?? false
+        FileManager.default.fileExists(atPath: ordersFile(of: id).path + ".failed")
     }
 
     package func forgetFailedSync(of id: Int) {
-        shim?.forgetFailedSync(orders: ordersFile(of: id))
+        try? FileManager.default.removeItem(atPath: ordersFile(of: id).path + ".failed")
     }
 
     package func fillDisk(of id: Int) -> Bool { disks[id]?.fill() ?? false }

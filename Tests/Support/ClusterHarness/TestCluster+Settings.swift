@@ -18,7 +18,7 @@ extension TestCluster {
         package var isBehindForward = false
         /// Whether all links go through a ``FaultNet``.
         package var hasNet = false
-        /// Whether the nodes load the ``Shim``.
+        /// Whether the nodes run with the ``Shim``.
         package var hasShim = false
         /// The size of a separate file system for the last node's data, in megabytes. Nil: the data
         /// is on the common one.

@@ -11,7 +11,7 @@ package actor TestCluster {
     package nonisolated let settings: Settings
     /// The links between the nodes, and to the clients, if the settings ask for them.
     package nonisolated let net = FaultNet()
-    /// Nil unless the settings ask for it, and this machine can build and load it.
+    /// Nil unless the settings ask for it, and this machine can build and run it.
     package nonisolated let shim: Shim?
     package nonisolated let binary: URL
     /// The ports on which the nodes listen for clients. Two more nodes than ``ids`` have one.
@@ -52,7 +52,7 @@ package actor TestCluster {
             let copy = try await NodeProcess(words, in: folder).result()
             guard copy.code == 0 else { throw HarnessError(copy.text) }
         }
-        shim = settings.hasShim ? await Shim.compile(in: folder, for: binary) : nil
+        shim = settings.hasShim ? try await Shim.compile(in: folder, for: binary) : nil
         var (own, advertised): ([Int: Int], [Int: Int]) = ([:], [:])
         for id in 1...settings.size + 2 {
             let port = FreePorts.takeOne()
@@ -136,10 +136,11 @@ package actor TestCluster {
         try saveFile(of: id)
         let first =
             hasData.insert(id).inserted ? [id > settings.founders ? "--join" : "--bootstrap"] : []
+        var words: [String] = shim?.launcher(orders: ordersFile(of: id)) ?? []
+        words += [binary.path, "--config", configurationFile(of: id).path]
+        words += joiners.contains(id) ? ["--join"] : first
         processes[id] = try NodeProcess(
-            binary: binary,
-            arguments: ["--config", configurationFile(of: id).path]
-                + (joiners.contains(id) ? ["--join"] : first) + arguments,
+            binary: URL(fileURLWithPath: words[0]), arguments: Array(words.dropFirst()) + arguments,
             log: folder.appendingPathComponent("node\(id).log"),
             environment: prepareFaults(of: id).merging(environment) { $1 })
     }

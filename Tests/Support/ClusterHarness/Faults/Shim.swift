@@ -1,40 +1,28 @@
 package import Foundation
 
-/// A library for LD_PRELOAD that makes a process's fsync slow or failing, and moves its wall clock.
-/// A small file contains its orders. The machine's C compiler builds it at the start of a run.
+/// The faults of a process's disk and wall clock. The program `disk.c` makes its syncs slow or
+/// failing, and a library for LD_PRELOAD moves its clock. Each reads its orders from a small file.
 package struct Shim: Sendable {
-    package let library: URL
+    private let folder: URL
+    /// False for static and privileged binaries, which do not load the library.
+    package let movesClock: Bool
 
-    /// Compiles the library. Returns nil without a working C compiler, and if `binary` does not
-    /// load it. Static and privileged binaries do not.
-    static func compile(in folder: URL, for binary: URL) async -> Shim? {
-        let shim = Shim(library: folder.appendingPathComponent("shim.so"))
-        let probe = folder.appendingPathComponent("probe")
-        do {
-            try text.write(
-                to: folder.appendingPathComponent("shim.c"), atomically: true, encoding: .utf8)
-            let words = ["cc", "-O1", "-shared", "-fPIC", "-o", "shim.so", "shim.c", "-ldl"]
-            _ = try await NodeProcess(words, in: folder).exit()
-            let environment = try shim.environment(Orders(), in: probe)
-            _ = try await NodeProcess(
-                [binary.path, "--version"], in: folder, environment: environment
-            )
-            .exit()
-        } catch {
-            return nil
-        }
-        return FileManager.default.fileExists(atPath: probe.path + ".loaded") ? shim : nil
+    /// Compiles both parts. Returns nil without a C compiler, and if the kernel refuses `disk.c`.
+    static func compile(in folder: URL, for binary: URL) async throws -> Shim? {
+        let disk = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+            .appendingPathComponent("../../../Tools/Python/harness/disk.c")
+        let script = """
+            cc -pthread -o disk "$0" && ./disk none true &&
+            printf %s "$1" | cc -O1 -shared -fPIC -o shim.so -x c - &&
+            LD_PRELOAD=./shim.so LD_TRACE_LOADED_OBJECTS=1 "$2" --version
+            """
+        let words: [String] = ["sh", "-c", script, disk.path, text, binary.path]
+        let (code, output) = try await NodeProcess(words, in: folder).result()
+        return code == 0 ? Shim(folder: folder, movesClock: output.contains("shim.so (")) : nil
     }
 
-    /// Returns whether a sync of the process with these orders has failed since the last
-    /// `forgetFailedSync`.
-    func hasFailedSync(orders file: URL) -> Bool {
-        FileManager.default.fileExists(atPath: file.path + ".failed")
-    }
-
-    func forgetFailedSync(orders file: URL) {
-        try? FileManager.default.removeItem(atPath: file.path + ".failed")
-    }
+    /// The words before a command whose syncs follow the orders in `file`. It keeps their pid.
+    func launcher(orders file: URL) -> [String] { [folder.path + "/disk", file.path] }
 
     /// The faults that the process gets from now on.
     package struct Orders: Hashable, Sendable {
@@ -46,45 +34,44 @@ package struct Shim: Sendable {
         package init(wallClockOffsetMilliseconds: Int = 0) {
             self.wallClockOffsetMilliseconds = wallClockOffsetMilliseconds
         }
-
-        var line: String {
-            "\(syncDelayMilliseconds) \(failsSync ? 1 : 0) \(wallClockOffsetMilliseconds)\n"
-        }
     }
 
-    /// Writes the orders, and returns the variables of a process that follows them.
+    /// Writes the orders, and returns the variables of a process whose clock follows them.
     package func environment(_ orders: Orders, in file: URL) throws -> [String: String] {
         try write(orders, to: file)
         // LD_PRELOAD cannot contain a space. LD_LIBRARY_PATH can, so it has the folder's name.
-        let own = library.deletingLastPathComponent().path
         let others = ProcessInfo.processInfo.environment["LD_LIBRARY_PATH"].map { ":" + $0 } ?? ""
         return [
-            "LD_PRELOAD": library.lastPathComponent,
-            "LD_LIBRARY_PATH": own + others,
-            "LATCHD_SHIM_ORDERS": file.path,
+            "LD_PRELOAD": "shim.so",
+            "LD_LIBRARY_PATH": folder.path + others,
+            "LATCHD_SHIM_ORDERS": file.path + ".clock",
         ]
     }
 
     /// Writes the orders atomically, because the process may read the file at the same time.
     func write(_ orders: Orders, to file: URL) throws {
-        try orders.line.write(to: file, atomically: true, encoding: .utf8)
+        let sync: Int = orders.failsSync ? -1 : orders.syncDelayMilliseconds
+        if sync == 0 {
+            try? FileManager.default.removeItem(at: file)
+        } else {
+            try "\(sync)\n".write(to: file, atomically: true, encoding: .utf8)
+        }
+        try "\(orders.wallClockOffsetMilliseconds)\n"
+            .write(toFile: file.path + ".clock", atomically: true, encoding: .utf8)
     }
 
     /// The process reads its clock often. So the library reads the file at most once in 20 ms of
     /// the monotonic clock.
     private static let text = """
         #define _GNU_SOURCE
-        #include <dlfcn.h>
-        #include <errno.h>
         #include <fcntl.h>
         #include <stdatomic.h>
-        #include <stdio.h>
         #include <stdlib.h>
         #include <time.h>
         #include <unistd.h>
         #include <sys/syscall.h>
 
-        static atomic_long delay_ms, fails, offset_ms, read_at;
+        static atomic_long offset_ms, read_at;
 
         static int real_clock(clockid_t clock, struct timespec *now) {
             return (int)syscall(SYS_clock_gettime, clock, now);
@@ -105,40 +92,7 @@ package struct Shim: Sendable {
             close(file);
             if (size <= 0) return;
             text[size] = 0;
-            long delay, fail, offset;
-            if (sscanf(text, "%ld %ld %ld", &delay, &fail, &offset) != 3) return;
-            atomic_store(&delay_ms, delay);
-            atomic_store(&fails, fail);
-            atomic_store(&offset_ms, offset);
-        }
-
-        static void leave_mark(const char *suffix) {
-            const char *path = getenv("LATCHD_SHIM_ORDERS");
-            char name[4096];
-            if (!path) return;
-            if (snprintf(name, sizeof name, "%s%s", path, suffix) >= (int)sizeof name) return;
-            int file = open(name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-            if (file >= 0) close(file);
-        }
-
-        __attribute__((constructor)) static void loaded(void) { leave_mark(".loaded"); }
-
-        static int hindered(void) {
-            read_orders();
-            long delay = atomic_load(&delay_ms);
-            if (delay > 0) usleep((useconds_t)delay * 1000);
-            if (!atomic_load(&fails)) return 0;
-            leave_mark(".failed");
-            errno = EIO;
-            return 1;
-        }
-
-        int fsync(int file) {
-            return hindered() ? -1 : (int)syscall(SYS_fsync, file);
-        }
-
-        int fdatasync(int file) {
-            return hindered() ? -1 : (int)syscall(SYS_fdatasync, file);
+            atomic_store(&offset_ms, atol(text));
         }
 
         int clock_gettime(clockid_t clock, struct timespec *now) {

@@ -12,7 +12,7 @@ package struct ChaosRun: Sendable {
         package var seconds: Double = 60
         /// The faults go on after their time until so many kinds have occurred.
         package var leastKinds = 0
-        /// The clients go on after the healing until this is true of their calls, or for a minute.
+        /// The clients go on after the healing until this is true of their calls, or for 2 minutes.
         package var isEnough: @Sendable (Recorder.Figures) -> Bool = { _ in true }
         /// The seconds for 100 calls at the start, and for 500 after the healing.
         package var patience = 15.0
@@ -145,7 +145,7 @@ package struct ChaosRun: Sendable {
                 problems.append("liveness: \(error)")
             }
             // A short run on a slow machine gets more time. The report names any that stay missing.
-            try? await until("all events of leases") {
+            try? await until("all events of leases", within: 2 * hangGuard) {
                 let figures = recorder.figures
                 return figures.leaseEvents.count == LeaseEvent.allCases.count
                     && plan.isEnough(figures)
@@ -162,9 +162,9 @@ package struct ChaosRun: Sendable {
         let hasSmallDisk = await !cluster.nodesWithSmallDisks.isEmpty
         for kind in kinds {
             if kind.needsShim, cluster.shim == nil {
-                skipped.append(
-                    "skipped: \(kind.rawValue) needs a C compiler (cc), and a latchd that loads"
-                        + " what it makes")
+                skipped.append("skipped: \(kind.rawValue) needs a C compiler (cc) and seccomp")
+            } else if kind == .clockStep, cluster.shim?.movesClock != true {
+                skipped.append("skipped: \(kind.rawValue) needs a latchd that obeys LD_PRELOAD")
             } else if kind == .fullDisk, !hasSmallDisk {
                 skipped.append("skipped: \(kind.rawValue) needs root, to mount a tmpfs")
             } else {

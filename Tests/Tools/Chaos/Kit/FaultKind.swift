@@ -45,7 +45,7 @@ package enum FaultKind: String, CaseIterable, Sendable {
     /// A backup under load, and another cluster that begins from it.
     case backup
 
-    /// Whether the fault needs the LD_PRELOAD library.
+    /// Whether the fault needs the cluster's `Shim`.
     package var needsShim: Bool {
         switch self {
         case .slowSync, .failSync, .clockStep: true

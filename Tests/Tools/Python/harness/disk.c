@@ -1,8 +1,10 @@
-// Runs a program whose disk can be slow or hang: disk ORDERS PROGRAM [ARGUMENT...]
+// Runs a program whose disk can be slow, hang or fail: disk ORDERS PROGRAM [ARGUMENT...]
 //
 // While the file ORDERS exists, each sync takes the milliseconds that stand in it, and adds a line to it.
-// The kernel hands the calls over, so this also works for programs in Go, which LD_PRELOAD does not reach.
+// With a negative number, it creates the file ORDERS.failed and fails with EIO.
+// The kernel hands the calls over, so this also works for static programs and Go, which LD_PRELOAD does not reach.
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <pthread.h>
@@ -18,18 +20,26 @@
 static const char *orders;
 static int calls;
 
-static void hinder(void) {
+// Returns the error of the sync, or 0.
+static int hinder(void) {
     long left = 0;
     FILE *file = fopen(orders, "r+");
-    if (!file) return;
+    if (!file) return 0;
     if (fscanf(file, "%ld", &left) == 1 && fseek(file, 0, SEEK_END) == 0) fputs("sync\n", file);
     fclose(file);
+    if (left < 0) {
+        char mark[4096];
+        snprintf(mark, sizeof mark, "%s.failed", orders);
+        close(creat(mark, 0600));
+        return EIO;
+    }
     for (; left > 0 && access(orders, F_OK) == 0; left -= 50) usleep(1000 * (left < 50 ? left : 50));
+    return 0;
 }
 
 static void *serve(void *id) {
-    hinder();
-    struct seccomp_notif_resp answer = {.id = (uintptr_t)id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
+    struct seccomp_notif_resp answer = {.id = (uintptr_t)id, .error = -hinder()};
+    if (!answer.error) answer.flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE;
     ioctl(calls, SECCOMP_IOCTL_NOTIF_SEND, &answer);
     return NULL;
 }
