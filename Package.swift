@@ -197,7 +197,7 @@ let package = Package(
             name: "HistoryChecker", path: "Tests/Support/HistoryChecker", swiftSettings: strict),
         .target(
             name: "MachineModel",
-            dependencies: ["LatchCoding", "RaftCore", "LatchMachine", "LatchNode"],
+            dependencies: ["LatchCoding", "RaftCore", "LatchMachine"],
             path: "Tests/Support/MachineModel", swiftSettings: strict),
         .target(
             name: "RaftSimulation",
@@ -266,8 +266,7 @@ let package = Package(
             swiftSettings: strict),
         .testTarget(
             name: "RaftCoreTests",
-            dependencies: ["RaftCore", "LatchCoding", "RaftSimulation", "SeededRandom"],
-            exclude: ["Scenarios"],
+            dependencies: ["RaftCore", "LatchCoding", "SeededRandom"],
             swiftSettings: strict),
         .testTarget(
             name: "LatchMachineTests",
@@ -322,7 +321,7 @@ let package = Package(
         .testTarget(
             name: "SimulationTests",
             dependencies: ["RaftSimulation", "RaftCore", "LatchMachine", "SeededRandom"],
-            exclude: ["Kept.txt"], swiftSettings: strict),
+            exclude: ["Kept.txt", "Scenarios"], swiftSettings: strict),
         .testTarget(
             name: "LatchNodeTests",
             dependencies: [
@@ -352,7 +351,7 @@ let package = Package(
             dependencies: [
                 "Stage", "LatchMeters", "LatchCertificates", "StatusSite", "GRPCEdge", "LatchNode",
                 "LatchMachine", "PeerTransport", "RaftCore", "RaftStorage", "Sockets",
-                "LocalMachine", nioCore, nioPosix, logging, product("Yams", "Yams"),
+                "LocalMachine", "SeededRandom", nioCore, nioPosix, logging, product("Yams", "Yams"),
             ],
             swiftSettings: strict),
         .testTarget(
@@ -410,3 +409,41 @@ let package = Package(
         .testTarget(name: "StructureTests", swiftSettings: strict),
     ]
 )
+
+// `make quick` sets this variable, because SwiftPM links all tests of a package into one program.
+if Context.environment["LATCH_QUICK"] != nil {
+    let pure: Set<String> = [
+        "LatchCoding", "LatchText", "RaftCore", "LatchMachine", "MachineModel", "SeededRandom",
+        "BinaryCodingTests", "PlainTextTests", "RaftCoreTests", "LatchMachineTests",
+    ]
+    package.products = []
+    package.targets.removeAll { !pure.contains($0.name) }
+}
+
+// `Tests/Tools/Fuzz/fuzz` sets this variable. The package of our users has no unsafe flags.
+if Context.environment["LATCH_FUZZ"] != nil {
+    let sanitize = "-sanitize=fuzzer,address"
+    let entries = package.targets.filter { $0.name == "FuzzCorpusTests" }.flatMap(\.dependencies)
+    package.products = []
+    package.targets.removeAll { $0.isTest || $0.name == "latchd" }
+    package.targets += [
+        // Only the configuration of latchd, under the name that the entry points import.
+        .target(
+            name: "latchd",
+            dependencies: ["LatchFiles", "GRPCEdge", "Sockets", product("Yams", "Yams"), logging],
+            sources: ["Configuration", "LogFormat.swift"], swiftSettings: strict),
+        .target(
+            name: "FuzzEntries", dependencies: entries, path: "Tests/FuzzCorpusTests/Entries",
+            swiftSettings: strict),
+    ]
+    // Optimised, but with assertions and with the internal symbols that the entry points use.
+    let flags = [sanitize, "-enable-testing", "-assert-config", "Debug"]
+    for target in package.targets { target.swiftSettings?.append(.unsafeFlags(flags)) }
+    package.targets += [
+        .target(name: "CFuzzer", path: "Tests/Tools/Fuzz/Sources/CFuzzer"),
+        .executableTarget(
+            name: "latchfuzz", dependencies: ["FuzzEntries", "CFuzzer"],
+            path: "Tests/Tools/Fuzz/Sources/latchfuzz", swiftSettings: strict,
+            linkerSettings: [.unsafeFlags([sanitize, "-use-ld=lld"])]),
+    ]
+}

@@ -26,17 +26,6 @@ struct StructureTests {
         #expect(["Files", "CSQLite", "Stage"].filter(TargetRules.isOwnName) == [])
     }
 
-    @Test("every target of the fuzzers has its sources")
-    func fuzzers() throws {
-        let folder = SourceTree.root.appendingPathComponent("Tests/Tools/Fuzz").path
-        let manifest = try String(contentsOfFile: folder + "/Package.swift", encoding: .utf8)
-        let targets = manifest.matches(of: /(?:target|systemLibrary)\(\s*name: "(\w+)"/).map(\.1)
-        let missing = targets.filter {
-            !FileManager.default.fileExists(atPath: "\(folder)/Sources/\($0)")
-        }
-        #expect(targets.contains("RaftCore") && missing == [])
-    }
-
     @Test("targets import what their rule allows", arguments: TargetRules.all.map(\.name))
     func imports(target: String) throws {
         let rule = try #require(TargetRules.rule(for: target))
@@ -90,17 +79,12 @@ struct StructureTests {
         }
     }
 
-    /// The fuzzers compile the same sources a second time. Otherwise only `make fuzz` would notice
-    /// a difference.
-    @Test("the fuzzers' package gives its targets the dependencies that they have here")
+    /// Otherwise only `make fuzz` would notice a missing dependency.
+    @Test("the configuration of latchd imports only what the fuzzers give it")
     func fuzzManifest() throws {
-        let here = Manifest(try #require(SourceTree.file("Package.swift")).text)
-        let there = Manifest(try #require(SourceTree.file("Tests/Tools/Fuzz/Package.swift")).text)
-        for (target, declared) in there.dependencies.sorted(by: { $0.key < $1.key }) {
-            // The fuzzers use only the configuration of latchd.
-            guard target != "latchd", let expected = here.dependencies[target] else { continue }
-            #expect(declared == expected, "\(target)")
-        }
+        // Only among the fuzzers is latchd no executable.
+        let text = try #require(SourceTree.file("Package.swift")).text
+        let there = Manifest(text.replacing("executableTarget(", with: "testTarget("))
         let rule = TargetRule(
             name: "latchd among the fuzzers",
             targets: try #require(there.dependencies["latchd"]))
