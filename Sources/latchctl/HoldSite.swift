@@ -148,11 +148,14 @@ final class HoldSite: Sendable {
     /// Whether the request may come from a web page that has pointed its own host name at the
     /// loopback address (DNS rebinding).
     private func hasForeignHost(_ request: HTTPRequestHead) -> Bool {
-        guard endpoint.isLoopback, let text = request.headers.first(name: "host"),
-            let named = Endpoint(text) ?? Endpoint(host: text, port: 80)
+        // Another port shows a proxy or a tunnel, which gets the whole answer.
+        guard endpoint.isLoopback, let host = request.headers.first(name: "host"),
+            !host.contains(":") || host.hasSuffix(":\(endpoint.port)")
         else { return false }
-        return named.port == endpoint.port && named.socketAddress == nil
-            && named.host.contains(".") && !named.host.hasSuffix(".localhost")
+        let name: String? = Endpoint.foreignName(
+            at: endpoint.port, isHTTP10: request.version == .http1_0
+        ) { request.headers.first(name: $0) }
+        return name != nil
     }
 }
 

@@ -67,6 +67,11 @@ struct HoldSiteTests {
         }
         let foreign = try await ask(first, "GET / HTTP/1.1\r\nHost: a.example:\(first)\r\n\r\n")
         #expect(foreign.contains(#"{"holding":true}"#), "\(foreign)")
+        // The signs of a proxy: Via, no port, and another port.
+        for rest in [":\(first)\r\nVia: 1.1 proxy", "", ":\(second)"] {
+            let answer = try await ask(first, "GET / HTTP/1.1\r\nHost: a.example\(rest)\r\n\r\n")
+            #expect(answer.contains("fencing_token"), "\(rest): \(answer)")
+        }
 
         for (next, winner, loser) in [("b", second, first), ("a", first, second)] {
             try await #expect(tool.run(["handover", "site", next]).code == 0)

@@ -1,5 +1,6 @@
 import NIOCore
 package import NIOHTTP1
+import Sockets
 
 // A web page can make a browser send requests to any address that the browser reaches. It can also
 // point its own host name at 127.0.0.1, and then read the answers (DNS rebinding).
@@ -7,21 +8,7 @@ extension HTTPRequestHead {
     /// Returns the name in the Host header, if a web page can own it and no proxy has sent it.
     /// - Parameter port: The port of the server.
     package func foreignName(at port: Int?) -> String? {
-        // No browser speaks HTTP/1.0, and no script can set Via.
-        guard version != .http1_0, !headers.contains(name: "via"),
-            let host = headers.first(name: "host"), !host.hasPrefix("["),
-            // The most common names need no parsing.
-            !host.hasPrefix("127.0.0.1:"), !host.hasPrefix("localhost:")
-        else { return nil }
-        let parts = host.lowercased().split(separator: ":", omittingEmptySubsequences: false)
-        let name = String(parts[0])
-        // A name without a dot belongs to the local network.
-        guard name.contains("."), name.split(separator: ".").last != "localhost",
-            (try? SocketAddress(ipAddress: name, port: 0)) == nil
-        else { return nil }
-        // A browser names every port but 80, and a proxy often drops it. A script can set
-        // X-Forwarded-For and its like, so they prove nothing.
-        return parts.count == 1 && port != 80 ? nil : name
+        Endpoint.foreignName(at: port, isHTTP10: version == .http1_0) { headers.first(name: $0) }
     }
 
     /// Whether a browser has sent the request for a page that may not be this server's. Browsers
