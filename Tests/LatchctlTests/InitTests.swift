@@ -32,7 +32,7 @@ struct InitTests {
                     ["-exc", script, "sh", $0.path, BuiltPrograms.folder.path])
             }
         }
-        #expect(result.code == 0, "\(result.text)")
+        #expect(result.code == 0, "\(result.text.suffix(4_000))")
     }
 
     @Test(
@@ -119,9 +119,9 @@ struct InitTests {
             """)
     }
 
-    @Test(
-        "a step whose result is not there names the difference, and writes no file",
-        arguments: [
+    @Test("a step whose result is not there names the difference, and writes no file")
+    func differs() async throws {
+        let cases: [(String, String, String)] = [
             (":", "init p a b", "no host is named"),
             ("rm -r node-3", "init p a b", "c:7301"),
             (":", "init p a b c --host x", "lacks the name x"),
@@ -141,17 +141,24 @@ struct InitTests {
             ("rm job/tls.crt", "cert client job", "job/tls.crt"),
             (":", "cert client job --endpoints x:1", "and not x:1"),
             (":", "cert rotate --finish --force", "no rotation"),
-        ])
-    func differs(change: String, step: String, cause: String) async throws {
-        try await shell(
+        ]
+        var script: String = """
+            mkdir -p work/other; (cd work/other; latchctl init p a b c)
+            (cd work; latchctl init p a b c; latchctl cert client job); mv work made
+
             """
-            mkdir other; (cd other; latchctl init p a b c)
-            latchctl init p a b c; latchctl cert client job
-            \(change)
-            before=$(sums .)
-            fails 1 '\(cause)' latchctl \(step)
-            [ "$before" = "$(sums .)" ]
-            """)
+        for (change, step, cause) in cases {
+            script += """
+                cp -a made work; cd work
+                \(change)
+                before=$(sums .)
+                fails 1 '\(cause)' latchctl \(step)
+                [ "$before" = "$(sums .)" ]
+                cd ..; rm -r work
+
+                """
+        }
+        try await shell(script)
     }
 
     @Test("cert cluster names no endpoints, and renews only a certificate that lacks its address")

@@ -7,13 +7,14 @@ import Testing
 @Suite("The completions and manual pages of the package")
 struct PackagingTests {
     private static let bash = Program.find("bash")
+    private static let completions: String = Latchctl.completionScript(for: .bash)
+    private static let help: String = Latchctl._dumpHelp()
 
     @Test("bash takes the completion script", .enabled(if: bash != nil))
     func syntax() throws {
         try withFolder { folder in
             let script = folder.appendingPathComponent("latchctl.bash")
-            try Latchctl.completionScript(for: .bash)
-                .write(to: script, atomically: true, encoding: .utf8)
+            try Self.completions.write(to: script, atomically: true, encoding: .utf8)
             let check = try Program.run(try #require(Self.bash), ["-n", script.path])
             #expect(check.code == 0 && check.text.isEmpty, "\(check.text)")
         }
@@ -32,7 +33,7 @@ struct PackagingTests {
                 echo "${COMPREPLY[*]}"
                 """
         }
-        let script = [Latchctl.completionScript(for: .bash)] + questions + [""]
+        let script = [Self.completions] + questions + [""]
         let completed = try Program.run(
             try #require(Self.bash), ["--norc"], input: script.joined(separator: "\n"))
         let answers = completed.text.split(separator: "\n", omittingEmptySubsequences: false)
@@ -44,12 +45,13 @@ struct PackagingTests {
     }
 
     @Test("zsh and fish complete every verb", arguments: [CompletionShell.zsh, .fish])
-    func otherShells(shell: CompletionShell) throws {
+    func otherShells(shell: CompletionShell) {
         let script = Latchctl.completionScript(for: shell)
+        let words: Set<String> = Set(
+            script.components(separatedBy: CharacterSet(charactersIn: " \n'\":()")))
         for verb in Verb.all {
             let word = verb.words.last ?? ""
-            let whole = try Regex("\\b\(word)\\b")
-            #expect(script.firstRange(of: whole) != nil, "\(word)")
+            #expect(words.contains(word), "\(word)")
         }
     }
 
@@ -59,7 +61,7 @@ struct PackagingTests {
             let script = Repository.root.appendingPathComponent("Packaging/manpages.py")
             let made = try Program.run(
                 try #require(Program.find("python3")), [script.path, folder.path],
-                input: Latchctl._dumpHelp())
+                input: Self.help)
             #expect(made.code == 0 && made.text.isEmpty, "\(made.text)")
             try body(folder)
         }
