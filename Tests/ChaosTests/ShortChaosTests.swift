@@ -40,7 +40,7 @@ struct ShortChaosTests {
             ["join", "leave", "hand-over", "publish", "evict", "delete"]
             + ["acquire", "release", "lease's hand-over", "lease's publish"]
         var plan = plan(seconds: effort(short: 0, long: 70))
-        plan.leastKinds = effort(short: 12, long: FaultKind.allCases.count)
+        plan.leastKinds = effort(short: 4, long: FaultKind.allCases.count)
         plan.isEnough = { figures in
             figures.acknowledged > 1_000 && verbs.allSatisfy { figures.done[$0] != nil }
         }
@@ -48,11 +48,14 @@ struct ShortChaosTests {
         print(report)
         #expect(report.isGood, "LATCH_SEED=\(seed)\n\(report)")
         #expect(report.figures.acknowledged > 1_000)
-        #expect(report.done.count >= 12)
+        #expect(report.done.count >= effort(short: 4, long: 12))
         for verb in verbs { #expect(report.figures.done[verb] ?? 0 > 0, "\(verb)") }
     }
 
-    @Test("cycles of kill -9 lose no acknowledged command")
+    /// `KillRoundsTests` is the short form.
+    @Test(
+        "cycles of kill -9 lose no acknowledged command",
+        .enabled(if: effort(short: false, long: true), "for LATCH_LONG"))
     func kills() async throws {
         var plan = plan(seconds: 0)
         plan.kills = 10

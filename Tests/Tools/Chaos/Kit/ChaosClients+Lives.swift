@@ -158,7 +158,9 @@ extension ChaosClients {
             let view = await read(latch, session: nil, client: client)
             guard let view, let token = view.token, !view.participants.isEmpty else { continue }
             let participant = view.participants[random(below: view.participants.count)]
-            switch random(below: 5) {
+            // A short run goes on until it has seen a deletion.
+            let isDue: Bool = deletes && recorder.figures.done["delete"] == nil
+            switch isDue ? 0 : random(below: 5) {
             case 0 where deletes:
                 await delete(latch, client: client)
             case 0..<3:
