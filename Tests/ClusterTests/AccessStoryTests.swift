@@ -92,7 +92,7 @@ struct AccessStoryTests {
     @Test(
         "several teams: rules from a file, a deletion with its author, and what a drop leaves")
     func teams() async throws {
-        try await TestCluster.withCertificates { cluster in
+        try await TestCluster.withCertificates(of: anySize) { cluster in
             try await cluster.begin(with: ["payments", "oncall"])
             let file = cluster.folder.appendingPathComponent("rules.txt")
             try [
@@ -123,7 +123,7 @@ struct AccessStoryTests {
 
     @Test("a withdrawn right ends within the TTL, and `why` names its author")
     func withdrawal() async throws {
-        try await TestCluster.withCertificates { cluster in
+        try await TestCluster.withCertificates(of: anySize) { cluster in
             try await cluster.begin(with: ["payments"])
             let client = try await cluster.client(as: "payments")
             let admin = try await cluster.client(as: "admin")
@@ -184,7 +184,7 @@ struct AccessStoryTests {
 
     @Test("backups of a caller without the right never make the node busy")
     func forbiddenBackups() async throws {
-        try await TestCluster.withCertificates { cluster in
+        try await TestCluster.withCertificates(of: anySize) { cluster in
             try await cluster.begin(with: ["payments"])
             try await cluster.withConnection(as: "payments") { connection in
                 @Sendable func backUp() async throws {
@@ -207,7 +207,7 @@ struct AccessStoryTests {
 
     @Test("a restored backup brings back a withdrawn right, and says so (attack 18)")
     func restore() async throws {
-        try await TestCluster.withCertificates { cluster in
+        try await TestCluster.withCertificates(of: anySize) { cluster in
             try await cluster.begin(with: ["payments"])
             func hold() async throws -> (code: Int32, text: String) {
                 try await cluster.latchctl(

@@ -17,9 +17,9 @@ struct CertificateStoryTests {
             let made = try await cluster.latchctl(["cert", "cluster", "node1.yaml"])
             #expect(made.code == 0, "\(made.text)")
             for line in [
-                "ca/      the authority: keep it off the nodes  until ",
-                "node-2/  127.0.0.1 localhost ::1               until ",
-                "admin/   may do everything                     until ",
+                "ca/      the CA: keep it off the nodes  until ",
+                "node-2/  127.0.0.1 localhost ::1        until ",
+                "admin/   may do everything              until ",
             ] { #expect(made.text.contains(line), "\(made.text)") }
             try await cluster.begin()
 
@@ -43,7 +43,7 @@ struct CertificateStoryTests {
             try await cluster.makeForeignClient("foreign")
             for (folder, cause) in [
                 ("missing", "missing/ca.crt cannot be read"),
-                ("foreign", "no authority in ca.crt has signed it"),
+                ("foreign", "no CA in ca.crt has signed it"),
             ] {
                 for (verb, code) in [
                     ("list", 1), ("status", 2), ("watch a", 1), ("backup b", 1),
@@ -82,8 +82,8 @@ struct CertificateStoryTests {
                 #expect(early.code == 1)
                 #expect(
                     early.text.contains(
-                        "the old authority is still needed by payments at 127.0.0.1. "
-                            + "Copy the new files to them, and restart the clients"),
+                        "the old CA is still needed by payments at 127.0.0.1. "
+                            + "Copy the new files to them, and try again"),
                     "\(early.text)")
                 // The nodes ask their clients to connect again.
                 try await cluster.withEvents {
@@ -92,7 +92,7 @@ struct CertificateStoryTests {
                 }
                 let deadline = grant.deadline
                 try await until("a renewal with the new certificates") { grant.deadline > deadline }
-                #expect(await load.stop() > 100)
+                #expect(await load.stop() > Load.least)
                 #expect(grant.isValid)
                 #expect(try await client.status().currentTerm == term)
             }
@@ -122,9 +122,9 @@ struct CertificateStoryTests {
         try await TestCluster.withCertificates(timing: .quick) { cluster in
             try await cluster.begin(with: [])
             try await cluster.join(4)
-            try await cluster.expectMembers(["4 learner ready, a spare"])
+            try await cluster.expectMembers(["4 learner ready, without a vote"])
             try await cluster.join(3)
-            try await cluster.expectMembers(["3 voter ready", "4 learner ready, a spare"])
+            try await cluster.expectMembers(["3 voter ready", "4 learner ready, without a vote"])
             let client = try await cluster.client(as: "admin")
             try await client.withLatch("a") { grant in #expect(grant.isValid) }
         }
@@ -169,6 +169,8 @@ struct CertificateStoryTests {
 /// Calls, an observer and a participant that waits, until the end. A failure of one is a failure of
 /// the test.
 private final class Load: Sendable {
+    static let least: Int = effort(short: 20, long: 100)
+
     private let calls: Task<Int, any Error>
     private let observer: Task<Void, any Error>
     private let participant: Task<Void, any Error>
@@ -183,7 +185,7 @@ private final class Load: Sendable {
         }
         calls = Task { [observer] in
             var count = 0
-            while count <= 100 || !observer.isCancelled {
+            while count <= Load.least || !observer.isCancelled {
                 _ = try await client.latch("payments/primary")
                 try await client.writeNothing()
                 count += 1
@@ -200,7 +202,7 @@ private final class Load: Sendable {
         }
     }
 
-    /// Ends the load after more than 100 calls, and returns their number.
+    /// Ends the load after more than ``least`` calls, and returns their number.
     func stop() async -> Int {
         for task in [observer, participant] { task.cancel() }
         do {

@@ -3,6 +3,7 @@ import ClusterHarness
 import GRPCCore
 import LatchClient
 import LocalMachine
+import SeededRandom
 import SwiftProtobuf
 import Testing
 
@@ -248,7 +249,7 @@ struct CommandContractTests {
             let caller = LatchCaller(nodes[0], name: "linearizable")
             try await caller.create()
             let readers = [caller.moved(to: nodes[1]), caller.moved(to: nodes[2]), caller]
-            for round in 0..<50 {
+            for round in 0..<effort(short: 12, long: 50) {
                 try await caller.latch("p\(round)", requestID: 0)
                 let seen = try await readers[round % 3].get(requestID: 0).latch.participants
                 #expect(seen.count == round + 1)

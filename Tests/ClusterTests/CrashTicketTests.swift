@@ -21,7 +21,7 @@ struct CrashTicketTests {
     @Test("each node of its cluster takes it, no other does, and latchctl tells of the crash")
     func crash() async throws {
         let name = "crash-\(UUID().uuidString)"
-        try await TestCluster.withCluster { cluster in
+        try await SharedCluster.withClient { cluster, _ in
             let (tool, endpoints) = (Tool(cluster), cluster.endpoints)
             try await tool.expect("expect \(name) --namespace v1 --max-failures 0")
             let ticket: String = try await NodeConnection.with(endpoint: endpoints[0]) { node in

@@ -3,7 +3,7 @@ import Foundation
 import LocalMachine
 import Testing
 
-/// The crontab of the README, as cron runs it. A folder of the test stands for `/usr/local/bin`.
+/// The crontab of the guide, as cron runs it. A folder of the test stands for `/usr/local/bin`.
 private struct Crontab {
     let schedule: String
     let command: String
@@ -11,9 +11,9 @@ private struct Crontab {
     var variables: [String: String] = ["PATH": "/usr/bin:/bin", "SHELL": "/bin/sh"]
 
     init(programs: URL) throws {
-        let readme = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-            .appendingPathComponent("../../README.md").standardized
-        let text = try String(contentsOf: readme, encoding: .utf8)
+        let guide = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+            .appendingPathComponent("../../Docs/Guide.md").standardized
+        let text = try String(contentsOf: guide, encoding: .utf8)
         let block = try #require(text.firstMatch(of: #/(?s)```crontab\n(.*?)```/#)).1
         let lines = block.replacing("/usr/local/bin", with: programs.path).split(separator: "\n")
         let job = try #require(lines.last?.wholeMatch(of: #/((?:\S+ ){5})(.+)/#))
@@ -28,7 +28,7 @@ private struct Crontab {
 @Suite("latchctl run under cron", .waiting)
 struct CronTests {
     @Test(
-        "the README's line runs its job once, with skewed clocks, killed leaders and a restart")
+        "the guide's line runs its job once, with skewed clocks, killed leaders and a restart")
     func readme() async throws {
         try await TestCluster.withCluster(timing: .quick, hasShim: true) { cluster in
             let (files, folder) = (FileManager.default, cluster.folder)

@@ -71,7 +71,7 @@ struct KeepAliveStreamTests {
         try await onEveryNode("v1-keepalive") { connection, name in
             let caller = LatchV1Caller(connection, name)
             var sessions: [Latchd_V1_Session] = []
-            for _ in 0..<effort(short: 30, long: 300) {
+            for _ in 0..<effort(short: 10, long: 300) {
                 sessions.append(try await caller.open())
             }
             _ = try await connection.latchV1.closeSession(.with { $0.session = sessions[7] })

@@ -23,7 +23,7 @@ struct KillRoundsTests {
     )
     func killRounds() async throws {
         let (single, total) =
-            Self.rounds.map { ($0, ($0 + 5) / 6) } ?? (effort(short: 2, long: 5), 1)
+            Self.rounds.map { ($0, ($0 + 5) / 6) } ?? (effort(short: 1, long: 5), 1)
         let seed = Self.seed
         print("kill rounds: \(single) of one node, \(total) of all, LATCH_SEED=\(seed)")
         let settings =

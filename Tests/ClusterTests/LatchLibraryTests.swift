@@ -3,6 +3,7 @@ import Foundation
 import LatchClient
 import LocalMachine
 import Logging
+import SeededRandom
 import ServiceLifecycle
 import Synchronization
 import Testing
@@ -22,6 +23,9 @@ private final class Shared<Value: Sendable>: Sendable {
         }
     }
 }
+
+/// In the short form, the scenario `killed-leader` of Tests/Tools/Clients does the killing.
+private let nodeFaults: [Int32] = effort(short: [SIGSTOP], long: [SIGKILL, SIGSTOP])
 
 /// The Swift library with real nodes that are killed, stopped and operated.
 @Suite("The Swift library", .waiting)
@@ -152,7 +156,7 @@ struct LatchLibraryTests {
 
     @Test(
         "a hold keeps its token when its node is killed or frozen",
-        arguments: [SIGKILL, SIGSTOP])
+        arguments: nodeFaults)
     func nodeFails(signal: Int32) async throws {
         try await Self.withClient(timing: signal == SIGKILL ? .patient : .quick) {
             cluster, client in

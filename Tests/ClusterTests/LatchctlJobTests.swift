@@ -273,7 +273,7 @@ struct LatchctlJobTests {
 
     @Test("changes need the right to operate, and outlast a restart and a restore")
     func rights() async throws {
-        try await TestCluster.withCertificates(timing: .quick) { cluster in
+        try await TestCluster.withCertificates(of: anySize, timing: .quick) { cluster in
             try await cluster.begin(with: ["team", "oncall"])
             _ = try await cluster.access("allow", "team", "hold", "own")
             _ = try await cluster.access("allow", "oncall", "operate", "*")

@@ -26,7 +26,7 @@ struct LatchctlModeTests {
 
     @Test("a drain, a preemption, a group and readers pass a latch on without overlap")
     func modes() async throws {
-        try await TestCluster.withCluster { cluster in
+        try await TestCluster.withCluster(of: anySize) { cluster in
             let tool = Tool(cluster)
             try await drain(tool)
             try await preempt(tool)

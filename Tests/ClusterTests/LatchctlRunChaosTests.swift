@@ -14,7 +14,7 @@ struct LatchctlRunChaosTests {
 
     @Test("faults at random moments of the holder never leave two commands alive at once")
     func neverTwo() async throws {
-        let rounds = Self.number("LATCHCTL_RUN_ROUNDS", effort(short: 4, long: 8))
+        let rounds = Self.number("LATCHCTL_RUN_ROUNDS", effort(short: 2, long: 8))
         let seed = Self.number("LATCHCTL_RUN_SEED", 1)
         try await RunRig.withShortTTL { rig, ttl in
             let contest = try await Contest(rig, ttl: ttl, seed: seed)

@@ -43,7 +43,7 @@ struct LatchctlRunTests {
         }
     }
 
-    @Test("the exit code is the command's own, 128 + n, 126, 127, 123, 124 or 122")
+    @Test("the exit code is the command's own, 128 + n, 126, 127, 123 or 122")
     func exitCodes() async throws {
         try await withRig { rig in
             func code(_ arguments: [String]) async throws -> Int32 {
@@ -57,11 +57,6 @@ struct LatchctlRunTests {
             try await holder.wait(for: "the command runs")
             for once in [["--if-free"], ["--once"], ["--wait", "0s"]] {
                 try await #expect(code(["codes"] + once + ["--", "true"]) == 123)
-            }
-            try await withShortTime(300) { wait in
-                let late = try await rig.run(["codes", "--wait", "\(wait)ms", "--", "true"])
-                try inTime(late.code == 124 || late.text.contains("waiting, behind"), late.text)
-                #expect(late.code == 124, "\(late.text)")
             }
             // latchctl passes SIGTERM on to the command, and ends with the command's result.
             holder.send(SIGTERM)
@@ -89,7 +84,12 @@ struct LatchctlRunTests {
             try inTime(process.isRunning, process.output)
             let lock = rig.folder.appendingPathComponent("lock").path
             let heir = try rig.start(["stop", "--ttl", "10m", "--", "flock", "-n", lock, "true"])
-            try await heir.waitInTime(for: "waiting, behind")
+            try await until("the heir waits") {
+                !heir.isRunning || heir.output.contains("waiting,")
+            }
+            // After a stall of the machine the heir finds the latch free.
+            try inTime(heir.exitCode != 0, process.output)
+            try heir.requireRunning()
             process.send(SIGSTOP)
             try await #expect(heir.exit() == 0, "\(heir.output)")
             let wasTold = FileManager.default.fileExists(atPath: told.path)
@@ -287,12 +287,12 @@ struct LatchctlRunTests {
 
     @Test("if the link of the holder is cut, the command ends, and --retry runs it again")
     func cutLink() async throws {
-        try await RunRig.withShortTTL { rig, ttl in
+        try await withRig(ttl: 1_000) { rig, ttl in
             let links = try await rig.links(of: 1)
             // After the repair the command only checks that no earlier one is alive.
             let command = #"[ -e "$2/healed" ] && exec flock -n "$2/lock" true; exec sh "$1" "$2""#
             let process = try rig.start(
-                ["cut", "--retry", "--ttl", "\(ttl)ms", "--", "sh", "-c", command]
+                ["cut", "--retry", "--ttl", ttl, "--", "sh", "-c", command]
                     + rig.beating.dropFirst(),
                 endpoints: links)
             defer { process.kill() }

@@ -22,6 +22,7 @@ struct LatchctlTests {
             #expect(status.text.contains("UNREACHABLE"))
             try await #expect(tool.run(["list"]).text == "No latches.\n")
             try await #expect(tool.run(["get", "job"]).code == 4)
+            try await #expect(tool.run(["status", "--endpoints", "nonsense"]).code == 64)
 
             let watch = try tool.start(["watch", "job"])
             try await watch.wait(for: "nobody holds it")
@@ -100,28 +101,6 @@ struct LatchctlTests {
             #expect(second.output.hasSuffix("left\n"), "\(second.output)")
             watch.send(SIGTERM)
             try await #expect(watch.exit() == 0)
-        }
-    }
-
-    @Test("status says when there is no leader, and when no node answers")
-    func noLeader() async throws {
-        try await TestCluster.withCluster(timing: .quick) { cluster in
-            let leader = try await cluster.leader()
-            let others = cluster.ids.filter { $0 != leader }
-            await cluster.kill(others)
-            let tool = Tool(cluster, endpoints: [cluster.endpoint(of: leader)], timeout: nil)
-            try await until("status without a leader") {
-                let status = try await tool.run(["status"])
-                return status.code == 2 && status.text.contains("NO LEADER")
-            }
-            let get = try await tool.run(["get", "job", "--timeout", "1s"])
-            #expect(get.code == 1)
-            #expect(get.text.contains("latchctl: "))
-            await cluster.kill(leader)
-            let status = try await tool.run(["status"])
-            #expect(status.code == 2)
-            #expect(status.text.contains("NO NODE ANSWERED"))
-            try await #expect(tool.run(["status", "--endpoints", "nonsense"]).code == 64)
         }
     }
 

@@ -4,6 +4,7 @@ import ClusterHarness
 import Foundation
 import LatchAPI
 import LocalMachine
+import SeededRandom
 import Testing
 
 @Suite("Leaders and followers that die or freeze (T4, T5, T6, P4, L1)", .working)
@@ -27,7 +28,7 @@ struct LeaderFailoverTests {
     )
     func killLeader() async throws {
         try await underLoad { cluster, workload in
-            for _ in 0..<2 {
+            for _ in 0..<effort(short: 1, long: 2) {
                 let leader = try await cluster.leader()
                 await cluster.kill(leader)
                 // The shortest election timeout is 30 s.
@@ -109,7 +110,7 @@ struct LeaderFailoverTests {
             let term = try await cluster.status(of: leader).node.currentTerm
             let follower = leader % 3 + 1
             try await cluster.hasten(follower)
-            for life in 0..<6 {
+            for life in effort(short: [0, 1, 3], long: [0, 1, 2, 3, 4, 5]) {
                 if life == 3 {
                     // SIGHUP only reads the file again (P9). A process must get far enough
                     // to handle it first.

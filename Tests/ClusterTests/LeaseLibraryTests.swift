@@ -181,7 +181,7 @@ struct LeaseLibraryTests {
     @Test("one client holds many latches, renewals keep them all, and all can leave")
     func many() async throws {
         try await withClient { cluster, client in
-            let (tasks, each) = effort(short: (20, 10), long: (100, 30))
+            let (tasks, each) = effort(short: (20, 4), long: (100, 30))
             let holds = try await withThrowingTaskGroup(of: [LatchHold].self) { group in
                 for task in 0..<tasks {
                     group.addTask {

@@ -42,7 +42,7 @@ struct LeaseStoryTests {
 
     @Test("a restored backup ends its leases, and keeps their ledgers")
     func restore() async throws {
-        try await TestCluster.withCertificates { cluster in
+        try await TestCluster.withCertificates(of: anySize) { cluster in
             try await cluster.begin(with: [])
             var (ids, token): ([UInt64], UInt64) = ([], 0)
             try await cluster.withConnection(as: "admin") { connection in

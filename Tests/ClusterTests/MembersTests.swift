@@ -111,7 +111,7 @@ struct MembersTests {
             try await cluster.catchUp(2)
             let tool = Tool(cluster, endpoints: [cluster.endpoint(of: 2)])
             let list = try await tool.run(["members"])
-            #expect(list.code == 0 && list.text.contains("ready, a spare"), "\(list.text)")
+            #expect(list.code == 0 && list.text.contains("ready, without a vote"), "\(list.text)")
             // The node that is asked may be the one that goes.
             let removal = try await tool.run(["members", "remove", "2"])
             #expect(removal.code == 0, "\(removal.text)")

@@ -2,6 +2,7 @@ import ClusterHarness
 import Foundation
 import LatchClient
 import LocalMachine
+import SeededRandom
 import Testing
 
 /// Each of the two clusters would grant the same latch.
@@ -22,8 +23,9 @@ struct MixedClustersTests {
             try await TestCluster.with(other) { second in
                 try await second.begin()
                 let clients = [try await first.client(), try await second.client()]
-                for command in Self.commands {
-                    for clusters in [[first, second], [second, first]] {
+                let orders: [[TestCluster]] = [[first, second], [second, first]]
+                for (number, command) in Self.commands.enumerated() {
+                    for clusters in effort(short: [orders[number % 2]], long: orders) {
                         try await expectRefusal(of: command, by: clusters, clients)
                     }
                 }

@@ -57,7 +57,7 @@ struct RestoreTests {
             for _ in 1...2 {
                 let restored = try await cluster.restore(file, on: 1)
                 #expect(restored.code == 0, "\(restored.text)")
-                #expect(restored.text.contains("sessions have ended"), "\(restored.text)")
+                #expect(restored.text.contains("participants were removed"), "\(restored.text)")
                 #expect(restored.text.contains("set-aside-"), "\(restored.text)")
                 try await startAlone(cluster)
                 for latch in ["before", "after"] {
@@ -69,7 +69,7 @@ struct RestoreTests {
             }
             let data = cluster.dataDirectory(of: 1).path
             let own = try await cluster.latchd(["verify", data]).result()
-            #expect(own.code == 0 && own.text.contains("2 sessions"), "\(own.text)")
+            #expect(own.code == 0 && own.text.contains("2 participants"), "\(own.text)")
             // A check changes nothing, not even after kill -9.
             try await startAlone(cluster)
 

@@ -1,11 +1,18 @@
 import ClusterHarness
 import LatchClient
 import LocalMachine
+import SeededRandom
+
+/// The size of a cluster whose number of nodes is not the subject of its test.
+let anySize: Int = effort(short: 1, long: 3)
 
 /// One cluster of three nodes for all tests that disturb no node. Each one uses its own latches.
 actor SharedCluster {
     private static let shared = SharedCluster()
     private var starting: Task<TestCluster, any Error>?
+
+    /// The nodes are patient, so their first leader stays.
+    static let leader = Task<Int, any Error> { try await SharedCluster.get().leader() }
 
     static func get() async throws -> TestCluster { try await shared.cluster() }
 
@@ -27,12 +34,13 @@ actor SharedCluster {
 }
 
 /// Runs `body` once for each node of the shared cluster, with a connection to the node and a new
-/// latch name.
+/// latch name. The short form leaves out the second follower.
 func onEveryNode(
     _ test: String, _ body: (NodeConnection, _ name: String) async throws -> Void
 ) async throws {
     let cluster = try await SharedCluster.get()
-    for id in cluster.ids {
+    let leader: Int = try await SharedCluster.leader.value
+    for id in effort(short: [leader, leader % 3 + 1], long: cluster.ids) {
         try await NodeConnection.with(endpoint: cluster.endpoint(of: id)) { connection in
             do {
                 try await body(connection, "\(test)-\(id)")

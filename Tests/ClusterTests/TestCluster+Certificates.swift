@@ -8,13 +8,13 @@ import LocalMachine
 import Sockets
 import Testing
 
-// Three nodes and their certificates in one folder.
+// Nodes and their certificates in one folder.
 extension TestCluster {
     /// Runs `body` before any certificate is made, and before any node is started.
     static func withCertificates(
-        timing: Timing = .patient, _ body: (TestCluster) async throws -> Void
+        of size: Int = 3, timing: Timing = .patient, _ body: (TestCluster) async throws -> Void
     ) async throws {
-        var settings = Settings(timing: timing)
+        var settings = Settings(size: size, timing: timing)
         (settings.name, settings.security) = ("Secure", .certificates)
         try await with(settings, body)
     }
@@ -69,7 +69,7 @@ extension TestCluster {
 
     /// Waits until latchctl shows all these lines about the members.
     func expectMembers(_ lines: [String]) async throws {
-        _ = try await eventually("\(lines)") {
+        _ = try await eventually("\(lines)", longestPause: .seconds(2)) {
             let text = try await latchctl(["members"], as: "admin").text
             let rows = text.split(separator: "\n").map { row in
                 row.split(separator: " ").filter { !$0.contains(":") }.joined(separator: " ")
