@@ -1,6 +1,5 @@
 import LatchCoding
 package import LatchMachine
-import LatchNode
 package import RaftCore
 
 /// Feeds one machine and its model with dense random commands, without a cluster (I42).
@@ -9,6 +8,16 @@ package import RaftCore
 /// deadline. These do. The machine also goes through snapshots and restores, and meets twins whose
 /// state has diverged.
 package struct MachineDrill {
+    /// A restore of the drill. The simulator compares it with that of a node.
+    package struct Restore {
+        package let before: LatchMachine
+        package let term: Term
+        package let wallTime: UInt64
+        package let endedSessions: Int
+        package let index: UInt64
+        package let snapshot: [UInt8]
+    }
+
     var generator: SeededGenerator
     package private(set) var machine: LatchMachine
     package private(set) var model: MachineModel
@@ -42,6 +51,7 @@ package struct MachineDrill {
     private var unbroken: LatchMachine?
     private var promises = ModeChecks()
     package private(set) var marks: [Mark] = []
+    package private(set) var restores: [Restore] = []
 
     private static let epoch: UInt64 = 1_767_225_600_000
     private static let day: UInt64 = 86_400_000
@@ -122,7 +132,7 @@ package struct MachineDrill {
             if generator.happens(permille: 40) { try restart() }
             // The history of keys may begin after a restore.
             if generator.happens(permille: usesKeys && model.layout < 8 ? 25 : 2) {
-                try restore(from: nil, after: Term(model.raftTerm))
+                try restore(after: Term(model.raftTerm))
             }
         }
     }
@@ -240,37 +250,25 @@ package struct MachineDrill {
     }
 
     /// I48: begins a new life as `latchd restore` does. Its numbers follow from the wall clock.
-    package mutating func restore(from former: ClusterConfiguration?, after term: Term)
-        throws(Violation)
-    {
+    package mutating func restore(after term: Term) throws(Violation) {
         wallTime += generator.pick([1_000, 400 * Self.day])
-        let (member, now) = (Member(id: ServerID(9)), wallTime)
-        func begin(notBefore earliest: UInt64) -> NewLife? {
-            try? NewLife(
-                of: machine, as: member, former: former, after: term, notBefore: earliest, at: now)
-        }
-        guard let life = begin(notBefore: now), begin(notBefore: now + 1) == nil else {
-            throw Violation("I48 restore", "a restore misjudges the clock at \(now)")
-        }
-        let (snapshot, age) = (life.snapshot, now - Self.epoch)
-        let (index, members) = (snapshot.lastIncludedIndex.rawValue, snapshot.configuration)
-        let isLater = index > model.index && index >= age * 65_536 / 1_000
-        let expected = ClusterConfiguration(
-            members: [member], wantedVoters: former?.wantedVoters ?? 3,
-            level: former?.level ?? ClusterConfiguration.newestLevel)
-        try require(
-            isLater && snapshot.lastIncludedTerm > term && members == expected
-                && life.endedSessions == model.counts[0],
-            "I48 restore",
-            "the life after \(model.index)@\(term) begins at \(index)@\(snapshot.lastIncludedTerm) "
-                + "with \(members), and ends \(life.endedSessions) sessions")
+        let (before, age) = (machine, wallTime - Self.epoch)
+        let index: UInt64 = max(model.index + 1, age * 65_536 / 1_000)
         let record = LogRecord(
-            origin: 0, number: 0, logTimeMilliseconds: 0, wallTimeMilliseconds: now,
+            origin: 0, number: 0, logTimeMilliseconds: model.logTime,
+            wallTimeMilliseconds: wallTime,
             command: .restore(incarnation: UInt16(age / Self.day)))
-        model.apply(record, at: index, in: snapshot.lastIncludedTerm.rawValue)
+        var outcomes: [Outcome] = []
+        machine.apply(record, at: index, raftTerm: term.rawValue + 1, into: &outcomes)
+        let snapshot: [UInt8] = machine.encodeSnapshot()
+        restores.append(
+            Restore(
+                before: before, term: term, wallTime: wallTime, endedSessions: model.counts[0],
+                index: index, snapshot: snapshot))
+        model.apply(record, at: index, in: term.rawValue + 1)
         (twin, unbroken, promises) = (nil, nil, ModeChecks())
         marks.append(.beganNewLife)
-        try load(snapshot.data)
+        try load(snapshot)
     }
 
     // MARK: Divergence

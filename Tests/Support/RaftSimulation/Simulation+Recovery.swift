@@ -79,17 +79,47 @@ extension Simulation {
     ) throws(Violation) {
         try model.compare(with: machine)
         var drill = MachineDrill(machine, model, seed: generator.next())
-        try drill.restore(from: former, after: term)
-        try run(&drill, entries: 16)
+        try drill.restore(after: term)
+        try run(&drill, entries: 16, former: former)
+    }
+
+    private func compareNewLife(
+        with restore: MachineDrill.Restore, from former: ClusterConfiguration?
+    ) throws(Violation) {
+        let (member, now, term) = (Member(id: ServerID(9)), restore.wallTime, restore.term)
+        func attempt(notBefore earliest: UInt64) -> NewLife? {
+            try? NewLife(
+                of: restore.before, as: member, former: former, after: term, notBefore: earliest,
+                at: now)
+        }
+        guard let life = attempt(notBefore: now), attempt(notBefore: now + 1) == nil else {
+            throw Violation("I48 restore", "a restore misjudges the clock at \(now)")
+        }
+        let snapshot = life.snapshot
+        let index: UInt64 = snapshot.lastIncludedIndex.rawValue
+        let expected = ClusterConfiguration(
+            members: [member], wantedVoters: former?.wantedVoters ?? 3,
+            level: former?.level ?? ClusterConfiguration.newestLevel)
+        try require(
+            index == restore.index && snapshot.lastIncludedTerm == term.next()
+                && snapshot.configuration == expected, "I48 restore",
+            "the life after term \(term) begins at \(index)@\(snapshot.lastIncludedTerm) "
+                + "with \(snapshot.configuration); its index must be \(restore.index)")
+        try require(
+            snapshot.data == restore.snapshot && life.endedSessions == restore.endedSessions,
+            "I48 restore", "the life from \(index) has another state, or ends other sessions")
     }
 
     /// Pauses and drains outlast most runs of a cluster, so these marks of a drill count too.
-    func run(_ drill: inout MachineDrill, entries: Int) throws(Violation) {
+    func run(_ drill: inout MachineDrill, entries: Int, former: ClusterConfiguration? = nil)
+        throws(Violation)
+    {
         let counted = Mark.ofModes + Mark.ofJobs + Mark.ofLevel5
         try drill.run(entries: entries) { _, _, drill in
             for reached in drill.model.marks where counted.contains(reached) { mark(reached) }
         }
         for reached in drill.marks { mark(reached) }
+        for restore in drill.restores { try compareNewLife(with: restore, from: former) }
     }
 
     // MARK: Divergence
