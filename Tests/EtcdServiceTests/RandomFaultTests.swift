@@ -12,7 +12,7 @@ struct RandomFaultTests {
     /// `LATCH_SEED` repeats one seed.
     private static let seeds: [UInt64] =
         ProcessInfo.processInfo.environment["LATCH_SEED"].flatMap { UInt64($0) }.map { [$0] }
-        ?? Array(1...effort(short: 4, long: 60))
+        ?? Array(1...effort(short: 1, long: 60))
 
     @Test(
         "a lock has one holder, its queue moves, observers see the last leader, and no key stays",

@@ -276,11 +276,11 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("3,000 simultaneous dials do not stop a connected client (N17)")
+        @Test("many simultaneous dials do not stop a connected client (N17)")
         func storm() async throws {
             try await withServer { test in
                 let honest = try HTTP2Client(port: test.port)
-                for _ in 0..<30 {
+                for _ in 0..<effort(short: 6, long: 30) {
                     let dials = try (0..<100).map { _ in
                         try RawPeer(port: test.port, greets: false)
                     }

@@ -1,3 +1,4 @@
+import Foundation
 import GRPCEdge
 import NIOCore
 import Testing
@@ -119,13 +120,22 @@ extension GRPCEdgeTests {
         @Test("3 MB go both ways, also 16 calls at once on a connection")
         func large() async throws {
             try await withClient { _, client throws in
-                let message = (0..<3_000_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
-                #expect(try client.call("/t.T/Echo", message).messages == [message])
+                var message: [UInt8] = (0..<375).map { UInt8(truncatingIfNeeded: $0 &* 31) }
+                for _ in 0..<13 { message += message }
+                // In a debug build, `==` takes seconds for these arrays.
+                func isEcho(_ answer: HTTP2Client.Answer) -> Bool {
+                    let all: [[UInt8]] = answer.messages
+                    return all.map(\.count) == [message.count]
+                        && memcmp(all[0], message, message.count) == 0
+                }
+                let first = try client.call("/t.T/Echo", message)
                 let ids = (0..<16).map { _ in client.start("/t.T/Late", message) }
-                for id in ids { #expect(try client.finish(id).messages == [message]) }
+                var echoes: [Bool] = try ids.map { isEcho(try client.finish($0)) }
                 let chat = client.open("/t.T/Chat")
                 client.send(message, on: chat)
-                #expect(try client.complete(chat).messages == [message])
+                let last = try client.complete(chat)
+                echoes += [isEcho(first), isEcho(last)]
+                #expect(!echoes.contains(false))
             }
         }
     }

@@ -5,83 +5,87 @@ import Testing
 
 @Suite("Random logs against the model")
 struct DrillTests {
+    /// Runs seeds until they have reached all wanted states. The long form runs all of them.
+    ///
+    /// - Parameter first: A few seeds that reach these states. If a change of the draws spoils
+    ///   them, the test only takes longer.
+    private func sweep<State: Hashable>(
+        reaching wanted: Set<State>, first: [UInt64], of count: UInt64 = 400,
+        _ run: (UInt64) throws -> Set<State>
+    ) {
+        var missing: Set<State> = wanted
+        let others: [UInt64] = (0..<count).filter { !first.contains($0) }
+        for seed in first + others.prefix(effort(short: 32, long: others.count)) {
+            do {
+                missing.subtract(try run(seed))
+            } catch {
+                Issue.record("seed \(seed): \(error)")
+                return
+            }
+            if effort(short: missing.isEmpty, long: false) { break }
+        }
+        #expect(missing == [])
+    }
+
+    private func reached(by drill: MachineDrill) throws -> Set<Mark> {
+        var drill: MachineDrill = drill
+        var marks: Set<Mark> = []
+        try drill.run(entries: 300) { marks.formUnion($2.model.marks) }
+        return marks
+    }
+
     @Test("the machine does what its model does, and the logs reach the rare states (I12-I22, I42)")
     func agreement() {
-        var reached: Set<String> = []
-        for seed in 0..<effort(short: 32, long: 400) as Range<UInt64> {
+        sweep(reaching: Self.rareStates, first: [2, 15, 64, 78]) { seed in
             var drill = MachineDrill(seed: seed)
             var broken: [String] = []
-            do {
-                try drill.run(entries: 300) { record, outcomes, drill in
-                    broken += drill.machine.brokenInvariants()
-                    reached.formUnion(Self.marks(of: record.command, outcomes, drill.machine))
-                    for mark in drill.model.marks { reached.insert(mark.name) }
-                }
-            } catch {
-                broken.append("\(error)")
+            var states: Set<String> = []
+            var marks: Set<Mark> = []
+            try drill.run(entries: 300) { record, outcomes, drill in
+                broken += drill.machine.brokenInvariants()
+                states.formUnion(Self.marks(of: record.command, outcomes, drill.machine))
+                marks.formUnion(drill.model.marks)
             }
             #expect(broken.first == nil, "seed \(seed)")
+            return states.union(marks.map(\.name))
         }
-        #expect(Self.rareStates.subtracting(reached) == [])
     }
 
     @Test(
         "the drills with modes agree with the model, and reach each mode and mix (I54-I56)",
         arguments: [false, true])
     func modes(isRevised: Bool) {
-        var reached: Set<Mark> = []
-        for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
-            let themes = seed.isMultiple(of: 4) ? [Theme.priorities] : Theme.allCases
-            var drill = MachineDrill(
-                seed: 1_000 + seed, themes: themes, revisedFrom: isRevised ? seed % 3 * 60 : .max)
-            do {
-                try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
-            } catch {
-                Issue.record("seed \(seed): \(error)")
-            }
-        }
         let new: [Mark] = [.groupNeverWorked, .onlyAsked, .movedDeadline, .askedByBoth]
-        let wanted =
+        let wanted: [Mark] =
             isRevised
             ? new + [.pausedPriorities, .pauseEnded] : Mark.ofModes.filter { !new.contains($0) }
-        #expect(wanted.filter { !reached.contains($0) } == [])
+        sweep(reaching: Set(wanted), first: isRevised ? [42] : [0, 4, 21, 43]) { seed in
+            let themes = seed.isMultiple(of: 4) ? [Theme.priorities] : Theme.allCases
+            let drill = MachineDrill(
+                seed: 1_000 + seed, themes: themes, revisedFrom: isRevised ? seed % 3 * 60 : .max)
+            return try reached(by: drill)
+        }
     }
 
     @Test("the drills with jobs agree with the model, and mix pauses with each mode (I57, I58)")
     func jobs() {
-        var reached: Set<Mark> = []
-        for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
-            let mixes: [[[Theme]?]] = [
-                [nil], [nil, [.readers]], [Theme.allCases], [[.priorities, .drains]],
-            ]
-            for themes in mixes[Int(seed % 4)] {
-                var drill = MachineDrill(
-                    seed: 2_000 + seed, themes: themes, revisedFrom: 0, hasJobs: true)
-                do {
-                    try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
-                } catch {
-                    Issue.record("seed \(seed): \(error)")
-                }
-            }
+        let mixes: [[Theme]?] = [nil, nil, [.readers], Theme.allCases, [.priorities, .drains]]
+        sweep(reaching: Set(Mark.ofJobs), first: [0, 1, 17, 25], of: 500) { seed in
+            let drill = MachineDrill(
+                seed: 2_000 + seed, themes: mixes[Int(seed % 5)], revisedFrom: 0, hasJobs: true)
+            return try reached(by: drill)
         }
-        #expect(Mark.ofJobs.filter { !reached.contains($0) } == [])
     }
 
     @Test("the drills agree with the model across the switch to cluster version 5 (I57, I58)")
     func level5() {
-        var reached: Set<Mark> = []
         let mixes: [[Theme]?] = [nil, [.readers], nil, Theme.allCases]
-        for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
-            var drill = MachineDrill(
+        sweep(reaching: Set(Mark.ofLevel5), first: [21]) { seed in
+            let drill = MachineDrill(
                 seed: 3_000 + seed, themes: mixes[Int(seed % 4)], revisedFrom: 0, hasJobs: true,
                 reachesLevel5: true)
-            do {
-                try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
-            } catch {
-                Issue.record("seed \(seed): \(error)")
-            }
+            return try reached(by: drill)
         }
-        #expect(Mark.ofLevel5.filter { !reached.contains($0) } == [])
     }
 
     @Test(

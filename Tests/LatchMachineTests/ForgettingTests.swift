@@ -23,7 +23,7 @@ struct ForgettingTests {
         var replica = Replica(limits)
         let held = replica.open(.demo, timeout: 1_000_000)
         replica.latch(held, 1, "holder")
-        let count = effort(short: 50, long: 200)
+        let count = effort(short: 30, long: 200)
         for number in 0..<count {
             replica.time += 1
             #expect(use(Self.name(number), &replica)?.holder == "p", "latch \(number)")

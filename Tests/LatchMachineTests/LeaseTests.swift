@@ -209,7 +209,7 @@ struct LeaseTests {
 
     @Test(
         "a queue takes at most 2 kB a contender in a snapshot, however often they take turns",
-        arguments: [10, effort(short: 100, long: 1_000)], [false, true])
+        arguments: [10, effort(short: 30, long: 1_000)], [false, true])
     func size(count: Int, byLease: Bool) {
         // These numbers are as long as those after a restore.
         var replica = Replica(incarnation: 400)
@@ -245,7 +245,7 @@ struct LeaseTests {
 
     @Test(
         "random commands keep the invariants, and a restored machine does the same",
-        arguments: 0..<effort(short: 4, long: 24) as Range<UInt64>)
+        arguments: 0..<effort(short: 2, long: 24) as Range<UInt64>)
     func random(seed: UInt64) {
         var generator = SplitMix(seed: seed)
         var limits = Limits()

@@ -16,7 +16,7 @@ struct ModeMixTests {
     /// `Replica` checks the invariants and the snapshot after each entry.
     @Test(
         "random logs keep the invariants, and everybody gets a turn in the end",
-        arguments: 0..<effort(short: 6, long: 300) as Range<UInt64>)
+        arguments: 0..<effort(short: 2, long: 300) as Range<UInt64>)
     func randomLog(seed: UInt64) throws {
         var random = SplitMix(seed: seed)
         var limits = Limits()

@@ -21,7 +21,7 @@ struct ReleasedLog {
     /// - Parameter restarts: Whether the machine begins anew from its snapshot at each checkpoint.
     init(replaying lines: [Substring], restarts: Bool) throws {
         for line in lines {
-            let words = line.split(separator: " ").map(String.init)
+            let words = Self.split(Array(line.utf8), at: " ")
             switch words[0] {
             case "begin":
                 limits = try Self.limits(words.dropFirst(2).map { try #require(Int($0)) })
@@ -39,10 +39,7 @@ struct ReleasedLog {
     }
 
     private mutating func apply(_ words: [String]) throws {
-        let digits = words[2].utf8.map { $0 < UInt8(ascii: "a") ? $0 & 15 : ($0 & 15) + 9 }
-        let bytes = stride(from: 0, to: digits.count, by: 2).map {
-            digits[$0] << 4 | digits[$0 + 1]
-        }
+        let bytes: [UInt8] = Self.bytes(ofHex: words[2])
         let record = try LogRecord(decoding: bytes)
         let (index, term) = (machine.lastApplied + 1, try #require(UInt64(words[1])))
         var outcomes: [Outcome] = []
@@ -169,8 +166,38 @@ struct ReleasedLog {
         gzip.standardOutput = pipe
         try gzip.run()
         let text = try #require(try pipe.fileHandleForReading.readToEnd())
-        return [UInt8](text).split(separator: UInt8(ascii: "\n")).map {
-            Substring(decoding: $0, as: UTF8.self)
+        return split([UInt8](text), at: "\n").map { $0[...] }
+    }
+
+    /// The parts that are not empty. The generic `split` is slow in a debug build.
+    private static func split(_ text: [UInt8], at separator: Unicode.Scalar) -> [String] {
+        text.withUnsafeBytes { (all: UnsafeRawBufferPointer) -> [String] in
+            guard var start: UnsafeRawPointer = all.baseAddress else { return [] }
+            let end: UnsafeRawPointer = start + all.count
+            var parts: [String] = []
+            while start < end {
+                let found: UnsafeMutableRawPointer? = memchr(
+                    start, Int32(separator.value), end - start)
+                let stop: UnsafeRawPointer = UnsafeRawPointer(found) ?? end
+                let part = UnsafeRawBufferPointer(start: start, count: stop - start)
+                if stop > start { parts.append(String(decoding: part, as: UTF8.self)) }
+                start = stop + 1
+            }
+            return parts
+        }
+    }
+
+    private static func bytes(ofHex text: String) -> [UInt8] {
+        func value(_ digit: CChar) -> UInt8 {
+            UInt8(bitPattern: digit < 97 ? digit - 48 : digit - 87)
+        }
+        return text.withCString { (start: UnsafePointer<CChar>) -> [UInt8] in
+            var (bytes, position): ([UInt8], Int) = ([], 0)
+            while start[position] != 0 {
+                bytes.append(value(start[position]) * 16 + value(start[position + 1]))
+                position += 2
+            }
+            return bytes
         }
     }
 

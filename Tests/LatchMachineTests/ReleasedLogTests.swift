@@ -1,5 +1,6 @@
 import Foundation
 import LatchMachine
+import SeededRandom
 import Testing
 
 /// A failure here is a fault of the code. The files and their checksums never change.
@@ -36,7 +37,7 @@ struct ReleasedLogTests {
 
     @Test(
         "every entry gives the same digest, and every snapshot the same bytes", arguments: logs,
-        [false, true])
+        effort(short: [false], long: [false, true]))
     func replay(log: (file: String, entries: UInt64), restarts: Bool) throws {
         let lines = try ReleasedLog.lines(of: log.file)
         let machine = try ReleasedLog(replaying: lines, restarts: restarts).machine
@@ -57,6 +58,11 @@ struct ReleasedLogTests {
         }
     }
 
+    /// Applies only the entries. `replay` compares the snapshots between them.
+    private func apply(_ lines: [Substring]) throws -> ReleasedLog {
+        try ReleasedLog(replaying: lines.filter { !$0.hasPrefix("snapshot") }, restarts: false)
+    }
+
     /// The codes in the first bytes of a command and of those inside it, such as `21 14 4`.
     private func codes(of envelope: CommandEnvelope) -> [UInt8] {
         (envelope.caller == nil ? [] : [13]) + (envelope.slot == 0 ? [] : [21])
@@ -72,7 +78,7 @@ struct ReleasedLogTests {
 
     @Test("after its snapshot at index 100, the node's log has every command of level 2 and below")
     func everyCommand() throws {
-        let log = try ReleasedLog(replaying: ReleasedLog.lines(of: Self.logOfNode), restarts: false)
+        let log = try apply(ReleasedLog.lines(of: Self.logOfNode))
         // `data-7` ends at index 169, and `latchd restore` writes its command into no log.
         let commands =
             (101...169).compactMap { log.commands[$0] } + [
@@ -93,7 +99,7 @@ struct ReleasedLogTests {
     @Test("after its snapshot at index 300, the log with the modes has every command of level 3")
     func everyCommandWithModes() throws {
         let lines = try ReleasedLog.lines(of: Self.logWithModes)
-        let log = try ReleasedLog(replaying: lines, restarts: false)
+        let log = try apply(lines)
         // Only the first leader of a cluster draws the prefix of the ids.
         let commands = log.commands.filter { $0.key <= 3 || $0.key > 300 }.values
         let added: Set<UInt8> = [22, 23, 24, 25, 26, 34]
@@ -110,7 +116,7 @@ struct ReleasedLogTests {
     func everyCommandWithJobs() throws {
         // The backup was made before the last entry.
         let lines = try ReleasedLog.lines(of: Self.logWithJobs).dropLast()
-        let log = try ReleasedLog(replaying: Array(lines), restarts: false)
+        let log = try apply(Array(lines))
         let commands = log.commands.filter { $0.key > 300 }.values
         let added: Set<UInt8> = [27, 28, 29, 60]
         #expect(added.subtracting(commands.flatMap(codes(of:))).isEmpty)
@@ -147,7 +153,7 @@ struct ReleasedLogTests {
             if $0.hasPrefix("entry") || $0 == "skip" { entries += 1 }
             return entries <= index
         }
-        let replayed = try ReleasedLog(replaying: Array(lines), restarts: false).machine
+        let replayed = try apply(Array(lines)).machine
         #expect(replayed.encodeSnapshot() == released)
     }
 

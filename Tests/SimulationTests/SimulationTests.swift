@@ -14,8 +14,8 @@ enum Wish {
     static var seed: UInt64? { number("LATCH_SEED") }
     /// The number of seeds.
     static var seedCount: UInt64 { number("LATCH_SEEDS") ?? effort(short: 8, long: 100) }
-    /// The first seed.
-    static var firstSeed: UInt64 { number("LATCH_FIRST_SEED") ?? 1 }
+    /// The first seed. Those before 5 take long.
+    static var firstSeed: UInt64 { number("LATCH_FIRST_SEED") ?? effort(short: 5, long: 1) }
 }
 
 @Suite("Simulation", .serialized)
@@ -87,7 +87,7 @@ struct SimulationTests {
 
     @Test(
         "the same seed twice is the same run (I21)",
-        arguments: effort(short: [2], long: [1, 2, 3, 5, 8, 13, 21, 34]) as [UInt64])
+        arguments: effort(short: [8], long: [1, 2, 3, 5, 8, 13, 21, 34]) as [UInt64])
     func determinism(seed: UInt64) throws {
         let first = Simulation(seed: seed)
         try first.run()
@@ -125,7 +125,7 @@ struct SimulationTests {
         let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")
             .filter { !$0.hasPrefix("#") }
         #expect(!lines.isEmpty)
-        for line in lines {
+        for line in lines.suffix(effort(short: 3, long: lines.count)) {
             let parts = line.split(separator: "|", maxSplits: 3).map {
                 $0.trimmingCharacters(in: .whitespaces)
             }

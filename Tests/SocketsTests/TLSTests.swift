@@ -41,6 +41,11 @@ struct TLSTests {
         while records < 1 << 16 {
             for _ in 0..<512 { try pair.dialler.writeOutbound(ByteBuffer(string: "x")) }
             records += 512
+            var sent = ByteBuffer()
+            while var record = try pair.dialler.readOutbound(as: ByteBuffer.self) {
+                sent.writeBuffer(&record)
+            }
+            try pair.listener.writeInbound(sent)
             try pair.exchange()
         }
         try pair.dialler.writeOutbound(ByteBuffer(string: "y"))
@@ -71,7 +76,7 @@ struct TLSTests {
                 "it is not node 2: the certificate is for spiffe://test/node/3"
             ),
             (try presenting(same), "it is not node 2: the certificate is for the cluster staging"),
-            (stranger, "its certificate is refused: no authority in ca.crt has signed it"),
+            (stranger, "its certificate is refused: no CA in ca.crt has signed it"),
         ] {
             let pair = try TLSPair(own, dials: 2, at: listener)
             pair.dialler.writeAndFlush(ByteBuffer(string: "secret"), promise: nil)
@@ -80,7 +85,7 @@ struct TLSTests {
             #expect(pair.server.text == "")
             #expect(!pair.dialler.isActive)
         }
-        #expect(throws: TLSFailure("tls.crt: no authority in ca.crt has signed it")) {
+        #expect(throws: TLSFailure("tls.crt: no CA in ca.crt has signed it")) {
             _ = try presenting(other)
         }
     }
@@ -104,10 +109,10 @@ struct TLSTests {
         try pair.exchange()
         #expect(
             pair.server.failure
-                == "its certificate is refused: no authority in ca.crt has signed it")
+                == "its certificate is refused: no CA in ca.crt has signed it")
         #expect(
             pair.client.failure
-                == "it refuses our certificate: no authority that it trusts has signed it")
+                == "it refuses our certificate: no CA that it trusts has signed it")
         #expect(pair.server.text == "")
     }
 

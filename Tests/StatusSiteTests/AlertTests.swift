@@ -1,4 +1,5 @@
 import Foundation
+import SeededRandom
 import Testing
 
 /// Nil if promtool is not installed.
@@ -11,12 +12,32 @@ private let promtool = (ProcessInfo.processInfo.environment["PATH"] ?? "")
 struct AlertTests {
     @Test(
         "promtool accepts all rules, and every alert fires in its case",
-        .enabled(if: promtool != nil, "promtool is not installed"),
-        arguments: [
-            ["check", "config", "--syntax-only", "prometheus.yaml"],
-            ["test", "rules", "alerts.test.yaml"],
-        ])
-    func wellFormed(arguments: [String]) throws {
+        .enabled(if: promtool != nil, "promtool is not installed"))
+    func wellFormed() throws {
+        try run(["check", "config", "--syntax-only", "prometheus.yaml"])
+        if effort(short: false, long: true) {
+            return try run(["test", "rules", "alerts.test.yaml"])
+        }
+        // promtool evaluates all rules at each step. Cases of whole minutes can take longer steps.
+        let rules: String = SiteTests.monitoring.appendingPathComponent("alerts.yaml").path
+        let mark: String = "\n  - name: "
+        let cases = try text("alerts.test.yaml").components(separatedBy: mark).dropFirst()
+        let groups: [String: [String]] = Dictionary(grouping: cases) {
+            $0.contains(#/eval_time: \w+s/#) ? "5s" : "30s"
+        }
+        #expect(groups.count == 2)
+        for (step, group) in groups {
+            let file = FileManager.default.temporaryDirectory.appendingPathComponent(
+                "\(UUID()).yaml")
+            defer { try? FileManager.default.removeItem(at: file) }
+            let head: String = "rule_files: ['\(rules)']\nevaluation_interval: \(step)\ntests:"
+            try ([head] + group).joined(separator: mark).write(
+                to: file, atomically: false, encoding: .utf8)
+            try run(["test", "rules", file.path])
+        }
+    }
+
+    private func run(_ arguments: [String]) throws {
         let process = Process()
         let output = Pipe()
         process.executableURL = URL(fileURLWithPath: try #require(promtool))

@@ -38,8 +38,9 @@ enum Checks {
     // MARK: Style
 
     static func lengths(_ file: SourceFile) -> [Finding] {
-        let code = file.code.split(separator: "\n", omittingEmptySubsequences: false)
-        let longLines = zip(file.lines, code).enumerated().compactMap { index, pair -> Finding? in
+        let (lines, code) = (file.lines, SourceFile.lines(of: file.code))
+        let longLines = zip(lines, code).enumerated().compactMap { index, pair -> Finding? in
+            guard pair.0.utf8.count > longestLine else { return nil }
             // A message in one literal can be searched for, so the formatter does not split it
             // either.
             let limit = hasLiteral(pair.0, code: pair.1) ? longestLiteralLine : longestLine
@@ -49,7 +50,7 @@ enum Checks {
                 message: "\(pair.0.count) columns; at most \(limit)")
         }
         let limit = file.path.hasPrefix("Sources/") ? longestSourceFile : longestTestFile
-        let count = file.lines.count - 1
+        let count = lines.count - 1
         guard count > limit else { return longLines }
         return longLines
             + [Finding(path: file.path, line: count, message: "\(count) lines; at most \(limit)")]
@@ -66,8 +67,8 @@ enum Checks {
     /// beside it must name the set. Over numbers and texts it needs no comment, because there are
     /// always more of them.
     static func defaults(_ file: SourceFile) -> [Finding] {
-        let lines = file.lines
-        return matches(#"^\s*(default)\s*:"#, in: file).filter { match in
+        matches(#"^\s*(default)\s*:"#, in: file).filter { match in
+            let lines = file.lines
             let near = lines[max(0, match.line - 2)...(match.line - 1)]
             return !near.contains { $0.contains("// default: ") }
                 && !isOverLiterals(
@@ -201,7 +202,7 @@ enum Checks {
         // Most files have no match, and one search is cheaper than one for each line.
         guard expression.firstMatch(in: text, range: NSRange(text.startIndex..., in: text)) != nil
         else { return [] }
-        return text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
+        return SourceFile.lines(of: text).enumerated()
             .flatMap { offset, line -> [(line: Int, word: String)] in
                 let line = String(line)
                 let range = NSRange(line.startIndex..., in: line)

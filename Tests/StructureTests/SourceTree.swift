@@ -15,8 +15,22 @@ struct SourceFile: Sendable, CustomTestStringConvertible {
         self.code = path.hasSuffix(".swift") ? CodeText.strip(text) : text
     }
 
-    var lines: [Substring] { text.split(separator: "\n", omittingEmptySubsequences: false) }
+    var lines: [Substring] { Self.lines(of: text) }
     var testDescription: String { path }
+
+    /// The generic `split` is slow in a debug build.
+    static func lines(of text: String) -> [Substring] {
+        text.withCString { (first: UnsafePointer<CChar>) -> [Substring] in
+            var (lines, start): ([Substring], UnsafePointer<CChar>) = ([], first)
+            while true {
+                let count: Int = Int(strcspn(start, "\n"))
+                let bytes = UnsafeRawBufferPointer(start: start, count: count)
+                lines.append(Substring(String(decoding: bytes, as: UTF8.self)))
+                guard start[count] != 0 else { return lines }
+                start += count + 1
+            }
+        }
+    }
 
     /// The target of the file: `Sources/RaftCore/Log.swift` is in `RaftCore`.
     var target: String? {
