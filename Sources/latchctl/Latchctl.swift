@@ -23,12 +23,21 @@ struct Latchctl: AsyncParsableCommand {
             Only a terminal gets colours. NO_COLOR=1 turns them off.
             """,
         version: "latchctl \(latchctlVersion)",
-        subcommands: [
-            Run.self, Guard.self, Hold.self, Get.self, List.self, Watch.self, Queue.self,
-            History.self, Why.self, Evict.self, Handover.self, Delete.self, Expect.self, Check.self,
-            Pause.self, Resume.self, Status.self, Members.self,
-            Upgrade.self, Backup.self, Doctor.self, Init.self, Config.self, Cert.self,
-            Access.self,
+        groupedSubcommands: [
+            CommandGroup(name: "Holding", subcommands: [Run.self, Guard.self, Hold.self]),
+            CommandGroup(
+                name: "Inspection",
+                subcommands: [Get.self, List.self, Watch.self, Queue.self, History.self, Why.self]),
+            CommandGroup(
+                name: "Intervention", subcommands: [Evict.self, Handover.self, Delete.self]),
+            CommandGroup(
+                name: "Job", subcommands: [Expect.self, Check.self, Pause.self, Resume.self]),
+            CommandGroup(
+                name: "Cluster",
+                subcommands: [Status.self, Members.self, Upgrade.self, Backup.self, Doctor.self]),
+            CommandGroup(
+                name: "Setup and security",
+                subcommands: [Init.self, Config.self, Cert.self, Access.self]),
         ])
 }
 
@@ -70,15 +79,15 @@ extension Latchctl {
             let alike = first.isEmpty ? [] : verbs.filter { $0.hasPrefix(first.prefix(2)) }
             let guess = alike.isEmpty ? "" : " Did you mean \(alike.joined(separator: " or "))?"
             return """
-                there is no verb \(quoted(first)).\(guess)
-                The verbs: \(verbs.joined(separator: ", ")). latchctl --help explains them.
+                there is no subcommand \(quoted(first)).\(guess)
+                The subcommands: \(verbs.joined(separator: ", ")). latchctl --help explains them.
                 """
         }
         let verb = arguments.dropFirst().first(where: verbs.contains)
         guard let verb, !["-h", "--help", "--help-hidden", "--version"].contains(first),
             !first.hasPrefix("---")
         else { return nil }
-        return "this option stands after the verb: latchctl \(verb) \(printable(first)) …"
+        return "this option stands after the subcommand: latchctl \(verb) \(printable(first)) …"
     }
 }
 

@@ -62,14 +62,14 @@ struct HelpTests {
     @Test("an unknown verb is reported, with similar verbs")
     func firstWord() throws {
         let mistyped = try #require(Latchctl.objection(to: ["stat", "--json"]))
-        #expect(mistyped.hasPrefix("there is no verb \"stat\". Did you mean status?"))
+        #expect(mistyped.hasPrefix("there is no subcommand \"stat\". Did you mean status?"))
         for verb in ["run", "hold", "config"] { #expect(mistyped.contains(verb)) }
         for word in ["xyz", ""] {
             #expect(Latchctl.objection(to: [word])?.contains("Did you mean") == false)
         }
         #expect(
             Latchctl.objection(to: ["--ttl", "5s", "hold", "a"])
-                == "this option stands after the verb: latchctl hold --ttl …")
+                == "this option stands after the subcommand: latchctl hold --ttl …")
     }
 
     @Test(
