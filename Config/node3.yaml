@@ -65,7 +65,7 @@ raft:
   # unreachable_leader_delay: 8ms    # when the leader's process is known to be gone
 
 # sessions:
-#   # After each election no session ends for this time, so that clients find the new leader.
+#   # After each election no lease ends for this time, so that clients find the new leader.
 #   grace: 2s
 
 # Calls past a limit fail with a clear error, and the cluster goes on.

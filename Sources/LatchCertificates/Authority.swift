@@ -39,7 +39,7 @@ package struct Authority: Sendable {
         get throws(TLSFailure) {
             let own = try PEM.certificates(certificate)[0]
             guard let name = clusterName(ofAuthority: own.pointer) else {
-                throw TLSFailure("the certificate is of no authority of latchd")
+                throw TLSFailure("the certificate is not that of a CA of latchd")
             }
             return name
         }

@@ -100,9 +100,9 @@ extension ClusterConfiguration {
         let ready = members.count { $0.kind == .learner && $0.departure == .stays }
         let missing = min((voters.count + 1) | 1, wantedVoters) - voters.count
         if missing <= 0 {
-            return "a spare: \(voters.count) nodes vote. It takes the next free place"
+            return "a learner: \(voters.count) nodes vote. It takes the next free place"
         }
         return ready < missing
-            ? "a spare. With one more node both will vote" : "it votes as soon as it has all data"
+            ? "a learner. With one more node both will vote" : "it votes as soon as it has all data"
     }
 }

@@ -64,10 +64,10 @@ enum Metrics {
         let current: Credentials = credentials.current
         page.gauge(
             "latchd_certificate_seconds",
-            "Time until the node's certificate or an authority above it ends.", current.secondsLeft)
+            "Time until the node's certificate or a CA above it ends.", current.secondsLeft)
         page.gauge(
             "latchd_certificates_ending",
-            "Certificates near their end or past it: the node's, authorities' and clients'.",
+            "Certificates near their end or past it: the node's, CAs' and clients'.",
             current.nearEnds.count)
         page.gauge(
             "latchd_certificate_unusable", "1 if its newest files cannot be used.",

@@ -32,7 +32,7 @@ struct ListMembers: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "list", abstract: "Shows who votes, who waits, and who is silent.",
         discussion: """
-            A spare has the role learner, and no vote. It takes the next free place. An observer never gets a vote. \
+            A learner has no vote yet. It takes the next free place of a voter. An observer never gets a vote. \
             To make node 4 a voter, remove it (latchctl members remove 4), and let it join again without --observer: \
             \(Installation.waysToRejoin). STATE says what to do about a silent member.
 
@@ -249,7 +249,7 @@ private func memberState(
     guard node?.status?.isReady != false else { return ("not ready", .doubtful) }
     if status.awaitsVote(member.id) { return ("waits for its vote", .doubtful) }
     switch member.standing {
-    case .learner: return ("ready, a spare", .good)
+    case .learner: return ("ready, without a vote", .good)
     case .observer: return ("ready, never votes", .good)
     case .voter, .unknown: return ("ready", .good)
     }

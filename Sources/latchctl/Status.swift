@@ -111,7 +111,7 @@ extension ClusterStatus {
             return nil
         }
         let ids: String = mute.map { String($0) }.joined(separator: ", ")
-        return "The trusted authorities of node \(ids) are unknown: no answer, or an older release."
+        return "The trusted CAs of node \(ids) are unknown: no answer, or an older release."
     }
 
     /// The advice if too few voters are up. Nil if a majority is, or if no node answers.
@@ -241,7 +241,7 @@ private func verdict(_ status: ClusterStatus) -> String {
         let view = status.leader ?? status.nodes.lazy.compactMap(\.status).first
         let counts =
             view.map {
-                ", \(counted($0.latches, "latch", "latches")), \(counted($0.sessions, "session", "sessions"))"
+                ", \(counted($0.latches, "latch", "latches")), \(counted($0.sessions, "participant", "participants"))"
             } ?? ""
         let place = status.leader == nil ? " (not reachable from here)" : ""
         return "\(name)node \(leader) leads in Raft term \(status.currentTerm)\(place)\(counts)."

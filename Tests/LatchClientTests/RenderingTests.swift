@@ -70,7 +70,7 @@ struct RenderingTests {
                 Sample.node(2, applied: 118, links: [1]),
             ]))
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
-        #expect(lines[0] == "Cluster test: node 1 leads in Raft term 5, 1 latch, 2 sessions.")
+        #expect(lines[0] == "Cluster test: node 1 leads in Raft term 5, 1 latch, 2 participants.")
         #expect(lines.count == 7)
         #expect(lines[4].contains("follower"))
         #expect(lines[4].contains("12 ms"))
@@ -162,8 +162,8 @@ struct RenderingTests {
         #expect(named(equal).isEmpty && equal.trustNote == nil)
         let mixed: ClusterStatus = status([7], nil, [7, 8])
         #expect(named(mixed) == [3])
-        #expect(statusText(mixed).contains("an authority that is unknown on node 1."))
-        #expect(statusText(mixed).contains("authorities of node 2 are unknown"))
+        #expect(statusText(mixed).contains("a CA that is unknown on node 1."))
+        #expect(statusText(mixed).contains("CAs of node 2 are unknown"))
         #expect(status().trustNote == nil)
     }
 

@@ -35,8 +35,8 @@ struct CertificateTests {
             makeCredentials: { authority in
                 try credentials(.node(2), by: Authority(cluster: "test"), trusting: authority)
             },
-            whenDialled: "its certificate is refused: no authority in ca.crt has signed it",
-            whenDialling: "its certificate is refused: no authority in ca.crt has signed it"),
+            whenDialled: "its certificate is refused: no CA in ca.crt has signed it",
+            whenDialling: "its certificate is refused: no CA in ca.crt has signed it"),
         Impostor(
             testDescription: "no TLS", makeCredentials: { _ in nil },
             whenDialled: "server 2 speaks no TLS, but server 1 does; the configuration of server 2 "

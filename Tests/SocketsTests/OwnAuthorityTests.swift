@@ -54,11 +54,11 @@ struct OwnAuthorityTests {
                     == PeerIdentity("spiffe://test/client/admin").map(Caller.known))
             #expect(
                 try connect(foreign, to: node).server.failure
-                    == "its certificate is refused: no authority in ca.crt has signed it")
+                    == "its certificate is refused: no CA in ca.crt has signed it")
         }
         let wide = try Credentials(pki.files("node", "ours", trusting: "root"))
         #expect(try connect(foreign, to: wide).server.failure == nil)
-        #expect(wide.risks(in: "/none").first?.hasSuffix("only the authority \"CN=ours\".") == true)
+        #expect(wide.risks(in: "/none").first?.hasSuffix("only the CA \"CN=ours\".") == true)
     }
 
     @Test("an authority without its root is not trusted beside the root of the own certificate")
@@ -69,7 +69,7 @@ struct OwnAuthorityTests {
         let node = try Credentials(pki.files("node", trusting: "root", "ours", "stray"))
         let foreign = try pki.files("foreign", "stray", trusting: "root", "ours", "other")
         #expect(try connect(foreign, to: node).server.failure != nil)
-        #expect(node.risks(in: "/none").first?.hasSuffix("only the authority \"CN=ours\".") == true)
+        #expect(node.risks(in: "/none").first?.hasSuffix("only the CA \"CN=ours\".") == true)
     }
 
     @Test("the first end in a chain counts, and every authority near its end is named")
@@ -83,8 +83,8 @@ struct OwnAuthorityTests {
         #expect((2 * day..<3 * day).contains(node.secondsLeft))
         #expect(
             node.nearEnds.map(\.warning) == [
-                "the authority \"CN=ours\" in tls.crt of node 1 ends in 2 days",
-                "the authority \"CN=clients\" in ca.crt of node 1 ends in 9 days",
+                "the CA \"CN=ours\" in tls.crt of node 1 ends in 2 days",
+                "the CA \"CN=clients\" in ca.crt of node 1 ends in 9 days",
             ])
     }
 
@@ -109,16 +109,16 @@ struct OwnAuthorityTests {
         let pair = try connect(client, to: node)
         #expect(
             pair.server.failure
-                == "its certificate is refused: the authority \"CN=theirs\" has expired")
+                == "its certificate is refused: the CA \"CN=theirs\" has expired")
         #expect(
-            pair.client.failure == "it refuses our certificate: an authority above it has expired")
+            pair.client.failure == "it refuses our certificate: a CA above it has expired")
         #expect(
             refusal(try pki.files("web", trusting: "theirs"))
-                == "ca.crt: the authority \"CN=theirs\" has expired")
+                == "ca.crt: the CA \"CN=theirs\" has expired")
         try pki.authority("ours", by: "root", day..<9 * day)
         #expect(
             refusal(try pki.files("node", "ours", trusting: "root"))
-                == "tls.crt: the authority \"CN=ours\" is not valid yet; are the clocks right?")
+                == "tls.crt: the CA \"CN=ours\" is not valid yet; are the clocks right?")
     }
 
     @Test("a node warns of a client's certificates until the client shows new ones")
@@ -128,7 +128,7 @@ struct OwnAuthorityTests {
         try pki.leaf("web", "client/web", by: "team", -87 * day..<(3 * day + hour))
         let pair = try connect(pki.files("web", "team", trusting: "root"), to: node)
         let warnings = [
-            "the authority \"CN=team\" of web at 127.0.0.1 ends in 5 days",
+            "the CA \"CN=team\" of web at 127.0.0.1 ends in 5 days",
             "the certificate of web at 127.0.0.1 ends in 3 days",
         ]
         #expect(node.nearEnds.map(\.warning) == warnings)

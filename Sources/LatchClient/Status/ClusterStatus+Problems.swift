@@ -46,14 +46,14 @@ extension ClusterStatus {
         guard let own, let trusted = own.trustedAuthorities else { return nil }
         guard !own.trustsOldAuthority else {
             return
-                "it still trusts the old authority and its keys. Copy its files after latchctl cert rotate --finish"
+                "it still trusts the old CA and its keys. Copy its files after latchctl cert rotate --finish"
         }
         let stricter: [NodeStatus] = nodes.compactMap(\.status).filter { other in
             !Set(trusted).isSubset(of: other.certificate?.trustedAuthorities ?? trusted)
         }
         guard !stricter.isEmpty else { return nil }
         let names: String = stricter.map { String($0.id) }.joined(separator: ", ")
-        return "it trusts an authority that is unknown on node \(names). Give all the same ca.crt"
+        return "it trusts a CA that is unknown on node \(names). Give all the same ca.crt"
     }
 
     func answer(of id: UInt32) -> NodeStatus? { nodes.first { $0.id == id }?.status }

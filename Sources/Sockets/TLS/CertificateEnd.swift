@@ -54,7 +54,7 @@ package struct CertificateEnd: Equatable, Sendable {
 
     /// The remedy for every such warning.
     package static let advice: String =
-        "latchctl cert rotate, or the authority that you use, makes new ones"
+        "latchctl cert rotate, or the CA that you use, makes new ones"
 }
 
 /// Ends as they were at one moment. The monotonic clock moves them on.
@@ -89,7 +89,7 @@ func authorityName(_ certificate: OpaquePointer) -> String {
     var room: [CChar] = [CChar](repeating: 0, count: 200)
     X509_NAME_oneline(X509_get_subject_name(certificate), &room, Int32(room.count))
     let bytes: [UInt8] = room.prefix { $0 != 0 }.dropFirst().map(UInt8.init(bitPattern:))
-    return "the authority \(quoted(String(decoding: bytes, as: UTF8.self)))"
+    return "the CA \(quoted(String(decoding: bytes, as: UTF8.self)))"
 }
 
 /// Returns the certificates of a list of OpenSSL. They live as long as the list.

@@ -52,7 +52,7 @@ package struct Rehearsal: Sendable {
         }
         return TLSFailure(
             """
-            tls.crt may not \(verb) connections: it and its authorities must allow \(use) \
+            tls.crt may not \(verb) connections: it and its CAs must allow \(use) \
             (extendedKeyUsage), and it must allow digitalSignature (keyUsage)
             """)
     }

@@ -25,7 +25,7 @@ package struct TLSFailure: Error, Equatable, CustomStringConvertible {
     ///
     /// - Parameter name: The certificate at fault.
     static func words(forVerification result: Int32, of name: String = "it") -> String {
-        guard !lacksAuthority(result) else { return "no authority in ca.crt has signed it" }
+        guard !lacksAuthority(result) else { return "no CA in ca.crt has signed it" }
         let words: String = String(cString: X509_verify_cert_error_string(Int(result)))
         return switch result {
         case X509_V_ERR_CERT_HAS_EXPIRED: "\(name) has expired"
@@ -71,9 +71,9 @@ package struct TLSFailure: Error, Equatable, CustomStringConvertible {
         case SSL3_AD_CERTIFICATE_EXPIRED:
             let isOwn: Bool = SSL_get_certificate(ssl).map(remainingSeconds) ?? 0 <= 0
             self.init(
-                "it refuses our certificate: \(isOwn ? "it" : "an authority above it") has expired")
+                "it refuses our certificate: \(isOwn ? "it" : "a CA above it") has expired")
         case TLS1_AD_UNKNOWN_CA:
-            self.init("it refuses our certificate: no authority that it trusts has signed it")
+            self.init("it refuses our certificate: no CA that it trusts has signed it")
         case SSL3_AD_BAD_CERTIFICATE, SSL3_AD_UNSUPPORTED_CERTIFICATE, SSL3_AD_CERTIFICATE_UNKNOWN:
             self.init("it refuses our certificate")
         case TLS1_AD_PROTOCOL_VERSION: self.init("it does not speak TLS 1.3")

@@ -122,7 +122,7 @@ struct Trust: Sendable {
             clusterName(ofAuthority: top.pointer) == nil || X509_get_pathlen(top.pointer) != 1
         else { return nil }
         return """
-            ca.crt has \(authorityName(top.pointer)), so every authority below it can make nodes and \
+            ca.crt has \(authorityName(top.pointer)), so every CA below it can make nodes and \
             administrators. If it signs for others too, let ca.crt have only \(authorityName(chain[1].pointer)).
             """
     }

@@ -1,6 +1,6 @@
 // The head of the page, the cards of the nodes, and the events of this node.
 
-const roles = { learner: "a spare, without a vote", observer: "an observer, never votes" };
+const roles = { learner: "a learner, without a vote", observer: "an observer, never votes" };
 
 // Returns the state of a member, as the node of this page sees it.
 function standing(member, me) {
@@ -22,7 +22,7 @@ function card(member, overview, me) {
     ["applied", number(node.appliedIndex) + " of " + number(node.lastLogIndex)],
     behind && ["behind the leader", lag],
     ["disk write p50 / p99", "≤ " + duration(node.diskMedianMs) + " / ≤ " + duration(node.diskP99Ms)],
-    ["leases and sessions", number(node.sessions)],
+    ["participants", number(node.sessions)],
     ["open calls", number(node.pendingCalls)],
     ["memory", bytes(node.residentBytes)],
     ["up", duration(node.uptimeMs)],

@@ -10,8 +10,8 @@ struct Cert: ParsableCommand {
         abstract: "Makes certificates for nodes and clients.",
         discussion: """
             A certificate says who a node or a client is. Each has a directory with ca.crt, tls.crt and tls.key, which \
-            you copy to its machine. The directory ca has the authority that signs them all. Whoever has ca/ca.key \
-            can be anybody, so keep it off the nodes.
+            you copy to its machine. The directory ca has the certificate authority (CA) that signs them all. \
+            Whoever has ca/ca.key can be anybody, so keep it off the nodes.
 
             Examples:
               latchctl cert cluster latchd.yaml
@@ -50,7 +50,7 @@ struct Cert: ParsableCommand {
 struct CertCluster: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cluster",
-        abstract: "Makes an authority, and certificates for all nodes and an administrator.",
+        abstract: "Makes a CA, and certificates for all nodes and an administrator.",
         discussion: """
             Reads the members from a node's configuration file, by asking latchd. Makes the directories ca, node-1, \
             node-2 and so on, and admin in the current directory. Copy each node's directory to its machine, to the \
@@ -169,11 +169,11 @@ struct CertCluster: AsyncParsableCommand {
 struct CertRotate: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rotate",
-        abstract: "Renews all certificates, by a new authority.",
+        abstract: "Renews all certificates, by a new CA.",
         discussion: """
-            Renews the directories beside ca. Copy them to their machines in any order: the old authority vouches for \
+            Renews the directories beside ca. Copy them to their machines in any order: the old CA vouches for \
             the new one, so old and new certificates work together, and nothing needs a restart. When all are copied, \
-            --finish takes the old authority out. Then copy them once more.
+            --finish takes the old CA out. Then copy them once more.
 
             --finish asks the nodes first, and does nothing while a node or a connected client shows an old \
             certificate. A program that is not connected is not noticed. Clients read their new files when they \
@@ -186,7 +186,7 @@ struct CertRotate: AsyncParsableCommand {
             Exit codes: 0 done, 1 something is wrong.
             """)
 
-    @Flag(help: "Trust the old authority no longer.")
+    @Flag(help: "Trust the old CA no longer.")
     var finish = false
 
     @Flag(help: "With --finish: ask nobody. Those with an old certificate are locked out.")
@@ -208,7 +208,7 @@ struct CertRotate: AsyncParsableCommand {
                     Console.say("A key that was stolen since it began needs a new rotation.")
                     return
                 }
-                Console.say("Copy the directories once more: the old authority is out of them.")
+                Console.say("Copy the directories once more: the old CA is out of them.")
                 Console.say(
                     "Old keys work until then. latchctl doctor names each node that takes them.")
             } else {
@@ -217,7 +217,7 @@ struct CertRotate: AsyncParsableCommand {
                 if !isNew {
                     Console.say(
                         """
-                        A rotation is under way, so these are by the same authority as the last ones.
+                        A rotation is under way, so these are by the same CA as the last ones.
                         If a key was stolen: finish this rotation, then rotate and finish once more.
                         """)
                 }
@@ -260,7 +260,7 @@ struct CertCheck: AsyncParsableCommand {
             for end in credentials.nearEnds { Console.say(end.warning) }
             for risk in credentials.risks(in: directory) { Console.say(risk) }
             if credentials.trustsOldAuthority {
-                Console.say("ca.crt still trusts the old authority of a rotation")
+                Console.say("ca.crt still trusts the old CA of a rotation")
             }
             let hosts: [String] = (try? Issuer.hosts(of: directory)) ?? []
             if !hosts.isEmpty { Console.say("hosts: \(hosts.joined(separator: " "))") }

@@ -60,7 +60,8 @@ struct Issuer {
     static func open(cluster: String) throws -> Issuer {
         let issuer: Issuer = try open()
         guard try issuer.authority.cluster == cluster.lowercased() else {
-            throw TLSFailure("the authority in ca is that of \(try issuer.authority.cluster)")
+            throw TLSFailure(
+                "the CA in the directory ca is that of \(try issuer.authority.cluster)")
         }
         return issuer
     }
@@ -74,7 +75,7 @@ struct Issuer {
         try makeDirectory(folder)
         try issuer.save()
         issuer.note(
-            folder, "the authority: keep it off the nodes", try issuer.authority.secondsLeft)
+            folder, "the CA: keep it off the nodes", try issuer.authority.secondsLeft)
         return issuer
     }
 
@@ -209,7 +210,7 @@ struct Issuer {
                 let name = node.id.map { "node \($0)" } ?? "a node"
                 let reason = node.failure ?? "no answer"
                 throw TLSFailure(
-                    "\(name) does not say who needs the old authority: \(reason). \(Self.force)")
+                    "\(name) does not say who needs the old CA: \(reason). \(Self.force)")
             }
             users.formUnion(status.certificate?.outdatedClients ?? [])
             if status.certificate?.authority != number { users.insert("node \(status.id)") }
@@ -218,8 +219,8 @@ struct Issuer {
             let names = users.sorted().joined(separator: ", ")
             throw TLSFailure(
                 """
-                the old authority is still needed by \(names). Copy the new files to them, \
-                and restart the clients among them. \(Self.force)
+                the old CA is still needed by \(names). Copy the new files to them, \
+                and try again in five minutes. Restart a client that is still named then. \(Self.force)
                 """)
         }
     }

@@ -38,7 +38,8 @@ struct Evict: AsyncParsableCommand {
     )
     var token: UInt64?
 
-    @Option(help: "Evict only the participant of this session. latchctl queue shows the sessions.")
+    @Option(
+        help: "Evict only the participant with this id, from the column SESSION of latchctl queue.")
     var session: UInt64?
 
     @Flag(help: "Evict the participant even if it holds the latch.")

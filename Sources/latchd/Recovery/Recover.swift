@@ -15,7 +15,7 @@ struct Recover: AsyncParsableCommand {
             "Begins the cluster anew from this node, after a majority is lost for ever.",
         discussion: """
             If one of the lost nodes can come back, start it instead: then nothing is lost. Otherwise this node goes \
-            on alone with what it knows, and new nodes join it. All sessions end, and new fencing tokens are \
+            on alone with what it knows, and new nodes join it. All leases end, and new fencing tokens are \
             larger than all before.
 
             It asks the other members first. It refuses if a majority lives, or if another one knows more. The old \

@@ -14,7 +14,7 @@ struct Restore: AsyncParsableCommand {
         abstract: "Begins the cluster anew from a backup, on this node.",
         discussion: """
             Stop all nodes first. This node becomes the only member, and the others join it with new disks. Everything \
-            after the backup is lost, and all sessions end. New fencing tokens are larger than all before, also if you \
+            after the backup is lost, and all leases end. New fencing tokens are larger than all before, also if you \
             restore one backup twice.
 
             It asks the other members first, and refuses if one of them runs: there would be two clusters.
@@ -210,8 +210,8 @@ struct Beginning {
     }
 
     private func outcome(_ life: NewLife, _ aside: String?) -> [String] {
-        let sessions: String = counted(life.endedSessions, "session has", "sessions have")
-        var lines: [String] = ["\(sessions) ended. New tokens are larger than all before."]
+        let removed: String = counted(life.endedSessions, "participant was", "participants were")
+        var lines: [String] = ["\(removed) removed. New tokens are larger than all before."]
         if machine.primitiveCount > 0 {
             lines.append(
                 "Minimum intervals do not count the lost time. So a job may be skipped for up to one more interval."

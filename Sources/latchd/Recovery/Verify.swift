@@ -67,7 +67,7 @@ struct Verify: AsyncParsableCommand {
     ) -> String {
         "index \(grouped(position.index.rawValue)), Raft term \(position.term), "
             + "\(counted(machine.primitiveCount, "latch", "latches")), "
-            + "\(counted(machine.sessionCount, "session", "sessions")), "
+            + "\(counted(machine.sessionCount, "participant", "participants")), "
             + "digest \(shortDigest(machine.digest))"
     }
 }

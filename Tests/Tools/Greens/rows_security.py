@@ -31,13 +31,13 @@ def copy_that_misses_nodes(stage):
     until("the names of all nodes", PATIENCE, lambda: named() == [1, 2, 3] and digests() == 1)
     copy(1, 1, 2)
     until("the name of the last node", PATIENCE, lambda: named() == [3] and digests() == 2)
-    stage.type(f"{DOCTOR} --tls admin --timeout 1m", 2, "still trusts the old authority")
-    stage.type(f"latchctl cert check {nodes.folder}/node-3", says="still trusts the old authority")
+    stage.type(f"{DOCTOR} --tls admin --timeout 1m", 2, "still trusts the old CA")
+    stage.type(f"latchctl cert check {nodes.folder}/node-3", says="still trusts the old CA")
     copy(1, 3)
     stage.await_status(f"{DOCTOR} --tls admin", 0)
     stage.type("latchctl status", 2)
     nodes.kill(3)
-    stage.await_status("latchctl status --tls admin | grep 'authorities of node 3 are unknown'", 0)
+    stage.await_status("latchctl status --tls admin | grep 'CAs of node 3 are unknown'", 0)
 
 
 @row("latchctl init, latchctl cert cluster, latchctl cert check, latchctl config check", "the nodes can start", Way.NAME)

@@ -100,7 +100,7 @@ latchctl cert rotate
 owns 65534 .
 latchd-bootstrap node-1 --install-only
 (cd ../other && latchctl init payments 192.0.2.1)
-fails 65 'another authority' latchd-bootstrap ../other/node-1
+fails 65 'another CA' latchd-bootstrap ../other/node-1
 fails 65 'is node 1 of payments' latchd-bootstrap node-2 --join
 fails 78 client/admin latchd-bootstrap admin --install-only
 fails 75 'systemctl stop' latchd-bootstrap ../other/node-1 --force
