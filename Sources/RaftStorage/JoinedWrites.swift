@@ -2,8 +2,8 @@ import CLatchSQLite
 
 /// Joins adjacent writes to the write-ahead log. SQLite makes two for each page.
 ///
-/// Each other use of the file first writes what waits, and returns that write's error. A commit
-/// ends with a sync, so no byte of it waits afterwards.
+/// Each other use of the file first writes what waits, and returns that write's error. So a sync
+/// still covers all earlier writes.
 struct JoinedWrites {
     private typealias File = UnsafeMutablePointer<sqlite3_file>
 

@@ -15,7 +15,7 @@ struct KillTests {
     enum Remains: String, CaseIterable, Sendable, CustomTestStringConvertible {
         /// The write-ahead log has the whole transaction, but it was not acknowledged.
         case unacknowledged
-        /// The page that commits the transaction is missing.
+        /// The page that commits the transaction is incomplete.
         case torn
 
         var testDescription: String { rawValue }
@@ -135,8 +135,8 @@ struct KillTests {
         let (whole, left, rehearsal) = (paths[0], paths[1], paths[2])
         let install = 5
         let written = try Self.tell(in: whole, beginsEmpty: true).untilAcknowledged[install - 1]
-        // The last operations are: head and page of the commit frame, sync, and watermark.
-        let last = remains == .torn ? written - 3 : written
+        // The last operations are: the joined write, sync, and watermark.
+        let last = remains == .torn ? written - 2 : written
         await end(in: left, beginsEmpty: true, at: last)
         #expect(Self.acknowledged(in: left) == install - 1)
         try Self.copyData(from: left, to: rehearsal)

@@ -33,6 +33,11 @@ package final class KillingDisk: Disk {
     package func write(
         _ descriptor: Int32, from buffer: UnsafeRawPointer, count: Int, offset: Int
     ) -> Int {
+        // The kernel can end a long write between two pages.
+        let lastPage = (offset + count - 1) / 4_096 * 4_096
+        if operations + 1 == fatalOperation, lastPage > offset {
+            _ = posix.write(descriptor, from: buffer, count: lastPage - offset, offset: offset)
+        }
         reach()
         return posix.write(descriptor, from: buffer, count: count, offset: offset)
     }
