@@ -41,6 +41,14 @@ struct TakeoverTests {
         }
     }
 
+    @Test("the next participant holds after the timeout, and not before")
+    func clientDies() async throws {
+        try await onEveryNode("takeover") { connection, name in
+            let taken = try await takeover(connection, of: name) {}
+            #expect(taken >= Self.timeout)
+        }
+    }
+
     @Test("if the leader dies too, the next participant holds after the timeout, and not before")
     func clientAndLeaderDie() async throws {
         try await TestCluster.withCluster(extraConfiguration: "sessions: {grace: 1s}\n") {

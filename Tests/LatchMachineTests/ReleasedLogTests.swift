@@ -37,7 +37,7 @@ struct ReleasedLogTests {
 
     @Test(
         "every entry gives the same digest, and every snapshot the same bytes", arguments: logs,
-        effort(short: [false], long: [false, true]))
+        effort(short: [true], long: [false, true]))
     func replay(log: (file: String, entries: UInt64), restarts: Bool) throws {
         let lines = try ReleasedLog.lines(of: log.file)
         let machine = try ReleasedLog(replaying: lines, restarts: restarts).machine
