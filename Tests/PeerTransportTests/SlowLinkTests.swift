@@ -38,6 +38,8 @@ struct SlowLinkTests {
         try await withNodes([two, one]) { nodes in
             let (two, one) = (nodes[0], nodes[1])
             try #require(await comesTrue { one.saw(.linkUp(two.id)) })
+            // A handshake on busy cores looks like a slow link, before the link has become one.
+            if wasFast { try await waitForRoundTrip(of: one) { $0 == 0 } }
             line.delay.withLock { $0 = .milliseconds(600) }
             try await waitForRoundTrip(of: one) { $0 >= 8 }
             let losses: Int = one.count(of: .linkDown(two.id))
