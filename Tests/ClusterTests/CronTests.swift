@@ -32,7 +32,7 @@ struct CronTests {
     func readme() async throws {
         try await TestCluster.withCluster(timing: .quick, hasShim: true) { cluster in
             let (files, folder) = (FileManager.default, cluster.folder)
-            let shim = try #require(cluster.shim, "this test needs cc")
+            let shim = try #require(cluster.shim, "this test needs cc and seccomp")
             func clock(minutes: Int) throws -> [String: String] {
                 try shim.environment(
                     .init(wallClockOffsetMilliseconds: minutes * 60_000),
@@ -101,7 +101,7 @@ struct CronTests {
     @Test("a busy latch gives 124 at the end of --wait, even if a write takes over a second")
     func slowLeaving() async throws {
         try await TestCluster.withCluster(of: 1, hasShim: true) { cluster in
-            try #require(cluster.shim != nil, "this test needs cc")
+            try #require(cluster.shim != nil, "this test needs cc and seccomp")
             let tool = Tool(cluster)
             let holder = try tool.start(["hold", "job", "--ttl", "1h"])
             defer { holder.kill() }

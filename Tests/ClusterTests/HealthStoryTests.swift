@@ -8,7 +8,7 @@ struct HealthStoryTests {
     @Test("status names a disk that hangs, its leader hands over, and a second one is exit 2")
     func hungDisks() async throws {
         try await TestCluster.withCluster(timing: .quick, hasShim: true) { cluster in
-            try #require(cluster.shim != nil, "this test needs cc")
+            try #require(cluster.shim != nil, "this test needs cc and seccomp")
             let tool = Tool(cluster, timeout: nil)
             func status(until holds: (Int32, String) -> Bool) async throws {
                 _ = try await eventually("the expected status") {

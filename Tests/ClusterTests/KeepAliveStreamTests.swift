@@ -190,7 +190,7 @@ struct LatchV1Failover {
     @Test("A node whose writes take over a second confirms the first beat of a stream")
     func slowDisk() async throws {
         try await TestCluster.withCluster(of: 1, hasShim: true) { cluster in
-            try #require(cluster.shim != nil, "this test needs cc")
+            try #require(cluster.shim != nil, "this test needs cc and seccomp")
             try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
                 let session = try await LatchV1Caller(connection, "slow-disk").open()
                 try await cluster.order(1) { $0.syncDelayMilliseconds = 1_100 }
@@ -206,6 +206,7 @@ struct LatchV1Failover {
 
     @Test("A node that stood still waits once more before it gives a renewal back")
     func standstill() async throws {
+        // The node's second is fixed, so a repetition has the same times.
         try await withShortTime(1_000) { _ in
             try await TestCluster.withCluster { cluster in
                 let id = try await cluster.leader() % 3 + 1

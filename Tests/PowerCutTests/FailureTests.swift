@@ -100,7 +100,7 @@ struct FailureTests {
 
     private func report(_ complaint: String, _ place: String, _ life: Life.Result) {
         let story = Story(
-            reproduction: "swift test --filter FailureTests", complaint: "\(place): \(complaint)",
+            reproduction: "make test ONLY=FailureTests", complaint: "\(place): \(complaint)",
             operations: life.operations, cut: 0)
         Issue.record("\(story)\nrefusal: \(life.refusal.map { "\($0)" } ?? "none")")
     }

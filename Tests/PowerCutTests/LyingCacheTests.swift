@@ -61,7 +61,7 @@ struct LyingCacheTests {
             about: verdict.opening, promised: states, from: from, through: through)
         if let complaint {
             let story = Story(
-                reproduction: "swift test --filter LyingCacheTests",
+                reproduction: "make test ONLY=LyingCacheTests",
                 complaint: "\(place), \(survival) at \(cut.operation): \(complaint)",
                 operations: second.operations, cut: cut.operation)
             Issue.record("\(story)")

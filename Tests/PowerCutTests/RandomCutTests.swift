@@ -103,7 +103,7 @@ struct Lives {
 
     private mutating func complain(_ complaint: String, _ life: Life.Result, at cut: Int) {
         story = Story(
-            reproduction: "LATCH_CUT_SEED=\(seed) swift test --filter RandomCutTests",
+            reproduction: "LATCH_CUT_SEED=\(seed) make test ONLY=RandomCutTests",
             complaint: "seed \(seed), \(complaint)", operations: life.operations, cut: cut)
     }
 

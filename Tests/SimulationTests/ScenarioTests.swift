@@ -25,7 +25,7 @@ struct ScenarioTests {
         }
         #expect(
             actual == expected,
-            "\(name) differs; see it with LATCH_REWRITE=1 swift test --filter ScenarioTests")
+            "\(name) differs; see it with LATCH_REWRITE=1 make test ONLY=ScenarioTests")
     }
 
     @Test("there are scenarios, and each begins with a claim")
