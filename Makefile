@@ -25,7 +25,7 @@ LAN ?=
 TEST_FLAGS ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade clients jdks etcd dist fresh lan model
+.PHONY: upgrade clients jdks etcd dist fresh lan model quick
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -33,15 +33,17 @@ help: ## Print this list
 setup: ## Install the system packages that are missing (Debian, Ubuntu)
 	@.ci/setup
 
-build: setup ## Build everything for debugging: .build/debug
-	@.ci/build
+build: setup ## Build everything without optimisation: .build/debug
+	@.ci/build $(TEST_FLAGS)
 
 release: setup ## Build latchd and latchctl for use: .build/release
 	@.ci/build -c release --product latchd
 	@.ci/build -c release --product latchctl
 
-test: setup ## Build and run all tests, up to real processes
-	@.ci/setup clients
+quick: ## Build and test only the pure core: Raft and the state machine; ONLY=PauseTests selects
+	@LATCH_QUICK=1 .ci/test --scratch-path .build/quick
+
+test: setup ## Build and run all tests, up to real processes; ONLY=PauseTests selects
 	@.ci/test $(TEST_FLAGS)
 
 verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds, the model, the budget; edits nothing

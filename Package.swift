@@ -411,7 +411,7 @@ let package = Package(
 )
 
 // `make quick` sets this variable, because SwiftPM links all tests of a package into one program.
-if Context.environment["LATCH_QUICK"] != nil {
+if Context.environment["LATCH_QUICK"] == "1" {
     let pure: Set<String> = [
         "LatchCoding", "LatchText", "RaftCore", "LatchMachine", "MachineModel", "SeededRandom",
         "BinaryCodingTests", "PlainTextTests", "RaftCoreTests", "LatchMachineTests",
@@ -421,7 +421,7 @@ if Context.environment["LATCH_QUICK"] != nil {
 }
 
 // `Tests/Tools/Fuzz/fuzz` sets this variable. The package of our users has no unsafe flags.
-if Context.environment["LATCH_FUZZ"] != nil {
+if Context.environment["LATCH_FUZZ"] == "1" {
     let sanitize = "-sanitize=fuzzer,address"
     let entries = package.targets.filter { $0.name == "FuzzCorpusTests" }.flatMap(\.dependencies)
     package.products = []
