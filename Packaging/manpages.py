@@ -45,8 +45,8 @@ def sections_of(discussion):
         head, *rest = paragraph.split("\n")
         if head == "Examples:":
             sections["EXAMPLES"] += verbatim(rest)
-        elif head.startswith("Exit codes: "):
-            sections["EXIT STATUS"].append(escape(paragraph.removeprefix("Exit codes: ")))
+        elif head.startswith("Exit status: "):
+            sections["EXIT STATUS"].append(escape(paragraph.removeprefix("Exit status: ")))
         else:
             if sections["DESCRIPTION"]:
                 sections["DESCRIPTION"].append(".PP")

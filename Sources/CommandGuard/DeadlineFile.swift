@@ -39,7 +39,7 @@ final class DeadlineFile: Sendable {
             if place == temporary { reason = String(cString: strerror(errno)) }
         }
         throw RunFailure(
-            "cannot make a folder in \(temporary): \(reason). Set TMPDIR to one that can be written to."
+            "cannot make a directory in \(temporary): \(reason). Set TMPDIR to one that can be written to."
         )
     }
 

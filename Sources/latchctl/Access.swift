@@ -16,7 +16,7 @@ struct Access: ParsableCommand {
               latchctl access allow payments hold 'payments/*'
               latchctl access show
 
-            Exit codes: 0 done, 1 refused, or no answer.
+            Exit status: 0 done, 1 refused, or no answer.
             """,
         subcommands: [
             AccessAllow.self, AccessDrop.self, AccessShow.self, AccessApply.self, AccessCan.self,
@@ -107,7 +107,7 @@ struct AccessAllow: AsyncParsableCommand {
               latchctl access allow oncall operate '*' --namespace '*'
               latchctl access allow alice admin
 
-            Exit codes: 0 done, 1 refused, or no answer.
+            Exit status: 0 done, 1 refused, or no answer.
             """)
 
     @Argument(help: "The name in a certificate, '*' or anonymous.") var identity: String
@@ -153,7 +153,7 @@ struct AccessDrop: AsyncParsableCommand {
               latchctl access drop payments
               latchctl access drop payments 'payments/*'
 
-            Exit codes: 0 done, 4 there is no such rule, 1 refused, or no answer.
+            Exit status: 0 done, 4 there is no such rule, 1 refused, or no answer.
             """)
 
     @Argument(help: "The identity of the rules.") var identity: String
@@ -193,7 +193,7 @@ struct AccessShow: AsyncParsableCommand {
             Examples:
               latchctl access show
 
-            Exit codes: 0 shown, 1 no answer.
+            Exit status: 0 shown, 1 no answer.
             """)
 
     @OptionGroup var cluster: ClusterOptions
@@ -225,7 +225,7 @@ struct AccessApply: AsyncParsableCommand {
             Examples:
               latchctl access apply rules.txt
 
-            Exit codes: 0 done, 1 refused, or no answer, 78 the file has a mistake, and nothing was done.
+            Exit status: 0 done, 1 refused, or no answer, 78 the file has a mistake, and nothing was done.
             """)
 
     @Argument(help: "The file, or - for standard input.", completion: .file()) var file: String
@@ -257,7 +257,7 @@ struct AccessCan: AsyncParsableCommand {
             Examples:
               latchctl access can payments hold payments/primary
 
-            Exit codes: 0 yes, 1 no, or no answer.
+            Exit status: 0 yes, 1 no, or no answer.
             """)
 
     @Argument(help: "The name in a certificate, or anonymous.") var identity: String
@@ -292,7 +292,7 @@ struct AccessLog: AsyncParsableCommand {
             Examples:
               latchctl access log
 
-            Exit codes: 0 shown, 1 no answer.
+            Exit status: 0 shown, 1 no answer.
             """)
 
     @OptionGroup var cluster: ClusterOptions

@@ -25,7 +25,7 @@ struct Backup: AsyncParsableCommand {
               latchd verify /var/backups/payments.latch
               latchd restore /var/backups/payments.latch --config latchd.yaml
 
-            Exit codes: 0 the backup is complete, 1 there is none, 141 the reader of the pipe has left.
+            Exit status: 0 the backup is complete, 1 there is none, 141 the reader of the pipe has left.
             """)
 
     @Argument(

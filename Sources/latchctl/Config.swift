@@ -11,7 +11,7 @@ struct Config: ParsableCommand {
             Examples:
               latchctl config check /etc/latchd/latchd.yaml
 
-            Exit codes: the same as for latchctl config check.
+            Exit status: the same as for latchctl config check.
             """,
         subcommands: [ConfigCheck.self])
 }
@@ -31,7 +31,7 @@ struct ConfigCheck: ParsableCommand {
               latchctl config check /etc/latchd/latchd.yaml
               latchctl config check node1.yaml node2.yaml node3.yaml
 
-            Exit codes: 0 no mistakes, 78 a mistake, 1 latchd was not found.
+            Exit status: 0 no mistakes, 78 a mistake, 1 latchd was not found.
             """)
 
     @Argument(

@@ -20,7 +20,7 @@ struct Delete: AsyncParsableCommand {
               latchctl delete --prefix order-
               latchctl delete --prefix order- --yes
 
-            Exit codes: 0 deleted, 1 not confirmed, the latch is held, or no answer, 4 there is no such latch.
+            Exit status: 0 deleted, 1 not confirmed, the latch is held, or no answer, 4 there is no such latch.
             """)
 
     @Argument(help: ArgumentHelp("The name of the latch.", valueName: "name"))

@@ -13,7 +13,7 @@ struct Get: AsyncParsableCommand {
               latchctl get nightly-report
               latchctl get nightly-report --json | jq -r .holder
 
-            Exit codes: 0 found, 4 there is no such latch, 1 no answer.
+            Exit status: 0 found, 4 there is no such latch, 1 no answer.
             """)
 
     @OptionGroup var latch: LatchOptions

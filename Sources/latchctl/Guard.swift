@@ -23,7 +23,7 @@ struct Guard: AsyncParsableCommand {
               latchctl guard -- ./service
               latchctl guard --tls /etc/shop/tls -- gunicorn --workers 4 shop:app
 
-            Exit codes: the code of the program, 125 latchctl failed before the start, 126 the program cannot be \
+            Exit status: that of the program, 125 latchctl failed before the start, 126 the program cannot be \
             executed, 127 the program was not found, 64 wrong usage. A signal that ends the program ends latchctl too.
             """)
 

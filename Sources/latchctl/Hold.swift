@@ -31,7 +31,7 @@ struct Hold: AsyncParsableCommand {
               latchctl hold nightly-report | grep --line-buffered HOLDING
               latchctl hold nightly-report --json | jq --unbuffered -r .fencing_token
 
-            Exit codes: 0 left the latch after a signal, 3 lost the latch, 1 could not join or listen, 130 a second \
+            Exit status: 0 left the latch after a signal, 3 lost the latch, 1 could not join or listen, 130 a second \
             Ctrl-C.
             """)
 

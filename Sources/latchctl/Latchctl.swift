@@ -15,10 +15,10 @@ struct Latchctl: AsyncParsableCommand {
               latchctl run nightly-report -- /usr/local/bin/report
               latchctl why nightly-report
 
-            Exit codes: 0 done, 1 the cluster refused or did not answer, or an answer was lost, 2 status: no leader \
+            Exit status: 0 done, 1 the cluster refused or did not answer, or an answer was lost, 2 status: no leader \
             or no quorum, doctor: a warning, check: a violation, 3 hold: the latch was lost, 4 no such latch, \
             participant or expectation, 64 wrong usage, 78 config check: a file is wrong, 125 /proc is missing, 130 \
-            interrupted twice. latchctl run and latchctl guard have their own codes: see their help.
+            interrupted twice. latchctl run and latchctl guard have their own: see their help.
 
             Only a terminal gets colours. NO_COLOR=1 turns them off.
             """,

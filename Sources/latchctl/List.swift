@@ -16,7 +16,7 @@ struct List: AsyncParsableCommand {
               latchctl list --prefix billing- --namespace default
               latchctl list --json | jq -r '.latches[] | select(.holder) | .name'
 
-            Exit codes: 0 listed, 1 no answer.
+            Exit status: 0 listed, 1 no answer.
             """)
 
     @OptionGroup var cluster: ClusterOptions

@@ -14,7 +14,7 @@ struct OkToStop: AsyncParsableCommand {
               latchctl members ok-to-stop 2
               latchctl members ok-to-stop 4 5 --wait 2m
 
-            Exit codes: 0 yes, 4 no or unknown, 3 a node is no member and the others may stop, 2 the cluster has no \
+            Exit status: 0 yes, 4 no or unknown, 3 a node is no member and the others may stop, 2 the cluster has no \
             working majority anyway or no node answered, 1 another failure.
             """)
 
@@ -48,7 +48,7 @@ struct AwaitMembers: AsyncParsableCommand {
               latchctl members wait
               latchctl members wait 3 --wait 5m
 
-            Exit codes: 0 done, 4 not done in time, 3 a node is still no member, 2 the cluster has no working \
+            Exit status: 0 done, 4 not done in time, 3 a node is still no member, 2 the cluster has no working \
             majority or no node answered, 1 another failure.
             """)
 

@@ -18,7 +18,7 @@ struct Members: AsyncParsableCommand {
               latchctl members remove 4
               latchctl members size 5
 
-            Exit codes: 0 done, 1 the cluster refused or did not answer.
+            Exit status: 0 done, 1 the cluster refused or did not answer.
             """,
         subcommands: [
             ListMembers.self, RemoveMember.self, ResizeMembers.self, OkToStop.self,
@@ -40,7 +40,7 @@ struct ListMembers: AsyncParsableCommand {
               latchctl members list
               latchctl members list --json
 
-            Exit codes: 0 done, 1 no node answered.
+            Exit status: 0 done, 1 no node answered.
             """)
 
     @OptionGroup var cluster: ClusterOptions
@@ -69,7 +69,7 @@ struct RemoveMember: AsyncParsableCommand {
               latchctl members remove 4
               latchctl members remove 4 5
 
-            Exit codes: 0 done, 1 the cluster refused or did not answer.
+            Exit status: 0 done, 1 the cluster refused or did not answer.
             """)
 
     @Argument(help: ArgumentHelp("The numbers of the nodes.", valueName: "node"))
@@ -114,7 +114,7 @@ struct ResizeMembers: AsyncParsableCommand {
             Examples:
               latchctl members size 5
 
-            Exit codes: 0 done, 1 the cluster did not answer.
+            Exit status: 0 done, 1 the cluster did not answer.
             """)
 
     @Argument(

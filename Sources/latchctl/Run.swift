@@ -60,7 +60,7 @@ struct Run: AsyncParsableCommand {
               latchctl run --no-preempt --wait 30s migrate -- sh -c './migrate --fence "$LATCHD_FENCING_TOKEN"'
               latchctl run --on-jeopardy 'pkill -USR1 -x worker' worker -- ./worker
 
-            Exit codes: the code of the command, or 128 plus the number of the signal that ended the command or the \
+            Exit status: that of the command, or 128 plus the number of the signal that ended the command or the \
             wait; 118 --max-time is over, 119 the latch was released at a drain, 120 --min-interval: skipped, 121 the \
             latch was lost, 122 the cluster did not answer or refused, 123 --if-free, --once: the latch is held or \
             paused, 124 --wait is over, 125 latchctl or its guard failed, 126 the command cannot be executed, 127 the \
@@ -139,7 +139,7 @@ struct Run: AsyncParsableCommand {
     @Option(
         name: [.customShort("E"), .long],
         help: ArgumentHelp(
-            "The exit code instead of 120, 123 and 124: the run was skipped, or the latch was busy. 0 to 255.",
+            "The exit status instead of 120, 123 and 124: the run was skipped, or the latch was busy. 0 to 255.",
             valueName: "code"))
     var conflictExitCode: Int32?
 

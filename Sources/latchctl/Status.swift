@@ -23,7 +23,7 @@ struct Status: AsyncParsableCommand {
               latchctl status --endpoints 10.0.0.2:7401
               latchctl status --json | jq -r .leader_id
 
-            Exit codes: 0 the cluster commits writes, 2 it does not, or no node answered, \
+            Exit status: 0 the cluster commits writes, 2 it does not, or no node answered, \
             1 the endpoints belong to different clusters, or meet another one of their name.
             """)
 

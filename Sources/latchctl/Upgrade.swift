@@ -16,7 +16,7 @@ struct Upgrade: AsyncParsableCommand {
               latchctl upgrade
               latchctl upgrade --finish
 
-            Exit codes: 0 done, 1 the cluster refused or did not answer.
+            Exit status: 0 done, 1 the cluster refused or did not answer.
             """)
 
     @Flag(help: "Raise the cluster version. No node can go back afterwards.")

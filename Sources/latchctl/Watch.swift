@@ -15,7 +15,7 @@ struct Watch: AsyncParsableCommand {
               latchctl watch nightly-report
               latchctl watch nightly-report --json | jq --unbuffered -r .latch.holder
 
-            Exit codes: 0 ended by Ctrl-C or SIGTERM, 1 the watch could not start.
+            Exit status: 0 ended by Ctrl-C or SIGTERM, 1 the watch could not start.
             """)
 
     @OptionGroup var latch: LatchOptions

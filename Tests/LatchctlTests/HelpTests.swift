@@ -16,7 +16,7 @@ struct HelpTests {
     @Test("every --help has a valid example and the exit codes", arguments: Verb.all)
     func examples(verb: Verb) throws {
         let help = Latchctl.helpMessage(for: verb.type, columns: 200)
-        #expect(help.contains("Exit codes: "))
+        #expect(help.contains("Exit status: "))
         let lines = verb.type.configuration.discussion.split(separator: "\n")
             .filter { $0.hasPrefix("  latchctl ") }
         try #require(!lines.isEmpty)

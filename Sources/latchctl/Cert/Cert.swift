@@ -17,7 +17,7 @@ struct Cert: ParsableCommand {
               latchctl cert cluster latchd.yaml
               latchctl cert client payments
 
-            Exit codes: 0 done, 1 something is wrong, and nothing was made.
+            Exit status: 0 done, 1 something is wrong, and nothing was made.
             """,
         subcommands: [CertCluster.self, CertClient.self, CertRotate.self, CertCheck.self])
 
@@ -64,7 +64,7 @@ struct CertCluster: AsyncParsableCommand {
               latchctl cert cluster latchd.yaml
               latchctl cert cluster latchd.yaml --host latchd.latchd.svc
 
-            Exit codes: 0 done, 1 something is wrong, 78 the file cannot be used.
+            Exit status: 0 done, 1 something is wrong, 78 the file cannot be used.
             """)
 
     @Argument(
@@ -183,7 +183,7 @@ struct CertRotate: AsyncParsableCommand {
               latchctl cert rotate
               latchctl cert rotate --finish
 
-            Exit codes: 0 done, 1 something is wrong.
+            Exit status: 0 done, 1 something is wrong.
             """)
 
     @Flag(help: "Trust the old CA no longer.")
@@ -242,7 +242,7 @@ struct CertCheck: AsyncParsableCommand {
             Examples:
               latchctl cert check /etc/latchd/tls
 
-            Exit codes: 0 it can be used, 1 it cannot.
+            Exit status: 0 it can be used, 1 it cannot.
             """)
 
     @Argument(help: ArgumentHelp("The directory.", valueName: "directory"), completion: .directory)

@@ -21,7 +21,7 @@ struct CertClient: AsyncParsableCommand {
               latchctl cert client payments
               latchctl cert client report --hold 'report*'
 
-            Exit codes: 0 done, 1 something is wrong. If only the right is missing, repeat the command.
+            Exit status: 0 done, 1 something is wrong. If only the right is missing, repeat the command.
             """)
 
     @Argument(help: "Who it is: lower-case letters, digits, '-', '.' and '_'.")

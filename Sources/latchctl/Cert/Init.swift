@@ -21,7 +21,7 @@ struct Init: AsyncParsableCommand {
               latchctl init payments db1 db2 db3 --host latchd.example.org
               latchctl init trial 127.0.0.1 127.0.0.1 127.0.0.1
 
-            Exit codes: 0 done or there already, 1 something is wrong or differs, and nothing was made.
+            Exit status: 0 done or there already, 1 something is wrong or differs, and nothing was made.
             """)
 
     /// The directories are written here, and get their places only when all are whole.

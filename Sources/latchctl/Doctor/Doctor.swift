@@ -19,7 +19,7 @@ struct Doctor: AsyncParsableCommand {
               latchctl doctor --ttl 3s
               latchctl doctor --directory /var/lib/latchd
 
-            Exit codes: 0 all is well, 2 a warning or worse, 1 no answer.
+            Exit status: 0 all is well, 2 a warning or worse, 1 no answer.
             """)
 
     @OptionGroup var cluster: ClusterOptions

@@ -15,7 +15,7 @@ struct Check: AsyncParsableCommand {
               latchctl check
               latchctl check report scheduler
 
-            Exit codes: 0 no violation, 2 a violation, 4 none, but a named latch has no expectation, or nothing \
+            Exit status: 0 no violation, 2 a violation, 4 none, but a named latch has no expectation, or nothing \
             could be checked, 1 the cluster refused or did not answer.
             """)
 

@@ -17,7 +17,7 @@ struct Expect: AsyncParsableCommand {
               latchctl expect report --drop
               latchctl expect
 
-            Exit codes: 0 done, 1 the cluster refused or did not answer.
+            Exit status: 0 done, 1 the cluster refused or did not answer.
             """)
 
     @Argument(help: "The name of the latch. Without it, latchctl lists the expectations.")

@@ -16,7 +16,7 @@ struct Pause: AsyncParsableCommand {
               latchctl pause report --reason migration
               latchctl pause scheduler --reason 'new disks' --for 2h --drain 30s
 
-            Exit codes: 0 paused; 1 the cluster refused or did not answer, or the pause ended during the drain; \
+            Exit status: 0 paused; 1 the cluster refused or did not answer, or the pause ended during the drain; \
             2 paused, but a holder that was forced out, now or before, may still act; 4 with --drain, the cluster \
             knows nothing of this name, and nothing was paused.
             """)
@@ -198,7 +198,7 @@ struct Resume: AsyncParsableCommand {
             Examples:
               latchctl resume report
 
-            Exit codes: 0 the latch is not paused now, 1 the cluster refused or did not answer, 4 the cluster knows \
+            Exit status: 0 the latch is not paused now, 1 the cluster refused or did not answer, 4 the cluster knows \
             nothing of this name, and a similar one is paused.
             """)
 

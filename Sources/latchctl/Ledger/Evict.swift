@@ -21,7 +21,7 @@ struct Evict: AsyncParsableCommand {
               latchctl evict nightly-report worker-1 --drain 30s
               latchctl evict nightly-report worker-1 --token 65591
 
-            Exit codes: 0 evicted, 4 no such latch or participant, 1 the cluster refused or did not answer, or an \
+            Exit status: 0 evicted, 4 no such latch or participant, 1 the cluster refused or did not answer, or an \
             answer was lost and the outcome is unknown.
             """)
 
@@ -171,7 +171,7 @@ struct Handover: AsyncParsableCommand {
               latchctl handover nightly-report worker-2 --token 65591
               latchctl handover shards worker-4 --slot 2
 
-            Exit codes: 0 handed over, 4 no such latch or no waiting participant of that name, 1 the cluster refused \
+            Exit status: 0 handed over, 4 no such latch or no waiting participant of that name, 1 the cluster refused \
             or did not answer, the participant stopped waiting during a drain, or an answer was lost and the outcome \
             is unknown.
             """)

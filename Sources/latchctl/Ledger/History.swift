@@ -34,7 +34,7 @@ struct History: AsyncParsableCommand {
               latchctl history nightly-report --last 5
               latchctl history nightly-report --json | jq '.terms[] | select(.ended.cause == "expired")'
 
-            Exit codes: 0 listed, 4 there is no such latch, 1 no answer.
+            Exit status: 0 listed, 4 there is no such latch, 1 no answer.
             """)
 
     @OptionGroup var latch: LatchOptions

@@ -11,7 +11,7 @@ struct Queue: AsyncParsableCommand {
               latchctl queue nightly-report
               latchctl queue nightly-report --json | jq -r '.participants[1].name'
 
-            Exit codes: 0 found, 4 there is no such latch, 1 no answer.
+            Exit status: 0 found, 4 there is no such latch, 1 no answer.
             """)
 
     @OptionGroup var latch: LatchOptions

@@ -15,7 +15,7 @@ struct Why: AsyncParsableCommand {
             Examples:
               latchctl why nightly-report
 
-            Exit codes: 0 explained, 4 there is no such latch, 1 no answer.
+            Exit status: 0 explained, 4 there is no such latch, 1 no answer.
             """)
 
     @OptionGroup var latch: LatchOptions

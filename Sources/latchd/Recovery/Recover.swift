@@ -21,7 +21,7 @@ struct Recover: AsyncParsableCommand {
             It asks the other members first. It refuses if a majority lives, or if another one knows more. The old \
             data of this node is set aside, not deleted.
 
-            Exit codes: 0 recovered, 1 not confirmed, else as for latchd. Then nothing has changed.
+            Exit status: 0 recovered, 1 not confirmed, else as for latchd. Then nothing has changed.
             """)
 
     @OptionGroup var file: ConfigurationOption

@@ -26,7 +26,7 @@ struct Restore: AsyncParsableCommand {
               latchd restore /var/backups/payments.latch --config latchd.yaml
               latchd restore --empty --config latchd.yaml
 
-            Exit codes: 0 restored, else as for latchd. Then nothing has changed.
+            Exit status: 0 restored, else as for latchd. Then nothing has changed.
             """)
 
     @Argument(

@@ -16,7 +16,7 @@ struct Verify: AsyncParsableCommand {
             It checks every checksum, applies every entry of the log and checks the state. It changes nothing. Equal \
             indexes of one cluster have equal digests, on whatever node.
 
-            Exit codes: 0 everything is sound, else as for latchd: 65 damaged, 73 not readable, 75 the node runs.
+            Exit status: 0 everything is sound, else as for latchd: 65 damaged, 73 not readable, 75 the node runs.
             """)
 
     @Argument(
