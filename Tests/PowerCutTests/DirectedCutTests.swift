@@ -49,7 +49,8 @@ struct DirectedCutTests {
             if case .synchronize(let path) = operation, path.hasSuffix("-wal") { return "s" }
             return "."
         }
-        #expect(letters.joined().contains("wsmwsmwsmwsmwsm"), "\(letters.joined())")
+        // The story has a checkpoint after its fourth transaction.
+        #expect(letters.joined().contains("wsmwsmwsmwsm"), "\(letters.joined())")
     }
 
     private func report(
