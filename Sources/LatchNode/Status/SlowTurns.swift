@@ -39,8 +39,7 @@ struct SlowTurns {
     var threadClock: () -> TimeAmount = { .zero }
     private(set) var began: NIODeadline = .uptimeNanoseconds(0)
     private var workBefore: TimeAmount = .zero
-    /// The time of the turns since `workBefore` was read.
-    private var turnsSince: TimeAmount = SlowTurns.slow
+    private var workReadAt: NIODeadline = .uptimeNanoseconds(0)
     private var partBegan: NIODeadline = .uptimeNanoseconds(0)
     private var longestPart: (part: Part, duration: TimeAmount) = (.status, .zero)
     private var slowestEntry: (entry: Entry?, duration: TimeAmount) = (nil, .zero)
@@ -50,8 +49,8 @@ struct SlowTurns {
 
     mutating func beginTurn(at now: NIODeadline) {
         (began, partBegan) = (now, now)
-        // That clock costs a system call. An older reading adds the work of a few short turns.
-        if turnsSince >= .milliseconds(2) { (workBefore, turnsSince) = (threadClock(), .zero) }
+        // That clock costs a system call. An older reading adds at most its age to a turn.
+        if now - workReadAt >= .milliseconds(5) { (workBefore, workReadAt) = (threadClock(), now) }
         (longestPart, slowestEntry) = ((.status, .zero), (nil, .zero))
     }
 
@@ -69,7 +68,6 @@ struct SlowTurns {
     mutating func endTurn(at now: NIODeadline) -> Report? {
         end(.status, at: now)
         let duration: TimeAmount = now - began
-        turnsSince += duration
         if duration >= Self.slow {
             unreported.count += 1
             if duration > unreported.duration {
