@@ -61,9 +61,8 @@ extension Gate {
     }
 
     /// Notes the results that a request has brought, unless the rules have changed.
-    func noteSearches(of submission: Submission, _ machine: LatchMachine) {
-        for result in submission.searched where result.revision == machine.accessRevision {
-            guard let who = submission.caller.name else { return }
+    func note(_ searched: [SearchedLease], for who: String, _ machine: LatchMachine) {
+        for result in searched where result.revision == machine.accessRevision {
             noteSearch(of: result.lease, for: who, found: result.forbidden, machine)
         }
     }

@@ -24,7 +24,7 @@ extension Gate {
     /// call does not compile until it says what it needs.
     func judge(_ submission: Submission, _ machine: LatchMachine) -> Verdict {
         guard let who = submission.caller.name else { return .pass }
-        noteSearches(of: submission, machine)
+        note(submission.searched, for: who, machine)
         switch submission.request {
         case .command(let command, _, _), .join(let command, _), .subscribe(let command, _):
             return judge(command, of: who, machine)
