@@ -253,6 +253,8 @@ struct LatchctlTests {
                 let status = try await tool.run(["status"])
                 return status.code == 2 && status.text.contains("NO LEADER")
             }
+            let get = try await tool.run(["get", "job", "--timeout", "1s"])
+            #expect(get.code == 1 && get.text.contains("latchctl: "), "\(get.text)")
         }
     }
 
