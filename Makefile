@@ -6,6 +6,8 @@
 #   make fix                     the only target that edits it
 
 SHELL := /bin/bash
+# Only `make quick` sets it. From the environment it would reduce the other targets to the pure core.
+unexport LATCH_QUICK
 .DEFAULT_GOAL := help
 
 FORMAT := --configuration .swift-format
