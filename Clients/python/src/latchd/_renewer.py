@@ -53,10 +53,10 @@ class Renewer:
     async def step(self) -> None:
         """Sends a try that is due, or waits for a second at most."""
         # Time stands still for the further tries of a turn. So the sockets are read between two, even slow ones.
-        moment, due = self._loop.lanes_began if self._race.open else now(), self._rules.renew_at
-        planned = max(due, self._yields_until) if self._race.open else due
+        moment, due = self._loop.lanes_began if self._race.tries else now(), self._rules.renew_at
+        planned = max(due, self._yields_until) if self._race.tries else due
         if planned <= moment:
-            if not self._race.open or not (wait := self._loop.turns.take(moment, due, planned, self._rules.ttl)):
+            if not self._race.tries or not (wait := self._loop.turns.take(moment, due, planned, self._rules.ttl)):
                 return self._send(self._choose())
             planned = self._yields_until = now() + wait * (1 + chance())
         self._change = self._loop.create_future()

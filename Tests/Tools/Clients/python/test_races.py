@@ -113,6 +113,13 @@ class Races(unittest.TestCase):
         self.assertIn(peers["GrantLease"][0], peers["Status"])
 
     def test_a_turn_of_the_loop_makes_one_further_try_at_most(self):
+        self.assertEqual(self.most_tries_in_a_turn(lambda relay: relay.requests.clear()), 1)
+
+    def test_the_tries_after_failed_ones_take_turns_too(self):
+        jeopardy = {"state": wire.SESSION_STATE_JEOPARDY}
+        self.assertEqual(self.most_tries_in_a_turn(lambda _: setattr(self.node, "news", jeopardy)), 1)
+
+    def most_tries_in_a_turn(self, fault):
         def run_once(loop):
             turns.append(0)
             usual_turn(loop)
@@ -120,7 +127,7 @@ class Races(unittest.TestCase):
             time.sleep(0.05)
 
         def send(renewer, stream):
-            if renewer._race.open:
+            if renewer._race.tries:
                 turns[-1] += 1
                 # The try outlasts the longest gap between two.
                 time.sleep(0.11)
@@ -134,9 +141,9 @@ class Races(unittest.TestCase):
         with mock.patch.object(Loop, "_run_once", run_once):
             until("a turn", PATIENCE, lambda: turns)
             with mock.patch.object(Renewer, "_send", send):
-                relay.requests.clear()
+                fault(relay)
                 until("a further try for each client", PATIENCE, lambda: sum(turns) >= 8)
-        self.assertEqual(max(turns), 1)
+        return max(turns)
 
     def test_a_crowd_that_finds_no_leader_shares_its_new_connections(self):
         def answer(request, context):
