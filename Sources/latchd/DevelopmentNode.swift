@@ -118,7 +118,8 @@ final class DevelopmentNode: Sendable {
             let reason = String(cString: strerror(errno))
             throw StartFailure(
                 .cannotCreateData,
-                "cannot make a directory in \(quoted(parent)): \(reason). Name another one in TMPDIR.")
+                "cannot make a directory in \(quoted(parent)): \(reason). Name another one in TMPDIR."
+            )
         }
         return String(decoding: path.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
