@@ -215,7 +215,7 @@ def measure(run: Run) -> None:
         for system, cluster in clusters.items():
             progress(f"{SYSTEMS[system]}: warm-up, pids {[process.pid for process in cluster.processes.values()]}")
             # The JVM compiles its code under load.
-            sample(run, system, cluster, SHAPES["own"], 0, run.seconds * (10 if system == "zookeeper" else 0.5))
+            sample(run, system, cluster, SHAPES["own"], 0, 60 if system == "zookeeper" else run.seconds / 2)
         # Names that are used once stay in the stores, so that shape comes last.
         for name in sorted(run.shapes, key=lambda name: SHAPES[name].names == "new"):
             measure_shape(run, name, clusters, results)
