@@ -4,6 +4,7 @@
 
 It runs in a network namespace with loopback only, where the system allows one.
 """
+import contextlib
 import fcntl
 import os
 import pathlib
@@ -166,8 +167,12 @@ class UnderLatchctl(Host):
                 self.nodes.latchctl("evict", self.name, "server", "--drain", "5m", "--yes")
             else:
                 run.terminate()
-            self.assertEqual((run.wait(PATIENCE), (folder / "finished").exists()), (119 if is_drain else 0, bool(options)),
-                             (folder / "log").read_text())
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                run.wait(PATIENCE)
+            # After a hang, the living processes show whether the server or latchctl has not ended.
+            living = subprocess.getoutput(f"ps -o pid,ppid,stat,wchan:20,args -s {run.pid}")
+            self.assertEqual((run.returncode, (folder / "finished").exists()), (119 if is_drain else 0, bool(options)),
+                             (folder / "log").read_text() + living)
 
     def test_gunicorn_finishes_its_request_with_kill_mode_mixed(self):
         port = free_ports(1)[0]
