@@ -49,7 +49,6 @@ struct DirectedCutTests {
             if case .synchronize(let path) = operation, path.hasSuffix("-wal") { return "s" }
             return "."
         }
-        // The story has a checkpoint after its fourth transaction.
         #expect(letters.joined().contains("wsmwsmwsmwsm"), "\(letters.joined())")
     }
 
