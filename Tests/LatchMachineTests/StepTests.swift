@@ -13,6 +13,7 @@ struct StepTests {
     private func work(of step: LongStep, isPortioned: Bool) -> Int {
         var meter = StepMeter(.small, isPortioned: isPortioned)
         step.run(&meter)
+        #expect(meter.refusal == nil)
         return meter.work
     }
 
@@ -32,6 +33,7 @@ struct StepTests {
     func others(step: LongStep) {
         var meter = StepMeter(.small)
         step.run(&meter)
+        #expect(meter.refusal == nil)
         #expect(meter.steps > 0)
     }
 }

@@ -40,6 +40,8 @@ package struct StepMeter {
     /// The most work of one entry: its outcomes and changed keys, the participants and ledgers that
     /// it removes, the drains that it begins or ends, or the names in its frames.
     package private(set) var work = 0
+    /// The first command that the machine has refused. The counts then mean nothing.
+    package private(set) var refusal: String?
 
     /// - Parameters:
     ///   - isPortioned: False for the commands of a cluster below level 3.
@@ -63,9 +65,10 @@ package struct StepMeter {
         machine.apply(record, at: index, raftTerm: 1, into: &outcomes)
         switch outcomes.last {
         case .answer(.refused)?, .answer(.keyed(.refused, _))?:
-            preconditionFailure("\(command) is past a limit: \(outcomes.suffix(1))")
-        default: return index  // default: open set (all other answers)
+            refusal = refusal ?? "the machine refuses \(command): \(outcomes.suffix(1))"
+        default: break  // default: open set (all other answers)
         }
+        return index
     }
 
     @discardableResult

@@ -30,6 +30,10 @@ struct Main {
         for step in LongStep.portioned + LongStep.limited + LongStep.whole {
             var meter = StepMeter(.full) { UInt64(clock()) * 1_000 }
             step.run(&meter)
+            if let refusal: String = meter.refusal {
+                print("\(step): \(refusal)")
+                return 1
+            }
             let milliseconds = String(format: "%.1f", Double(meter.nanoseconds) / 1e6)
             print("| \(step) | \(meter.steps) | \(milliseconds) |")
             fflush(nil)
