@@ -11,7 +11,7 @@ struct Cert: ParsableCommand {
         discussion: """
             A certificate says who a node or a client is. Each has a directory with ca.crt, tls.crt and tls.key, which \
             you copy to its machine. The directory ca has the certificate authority (CA) that signs them all. \
-            Whoever has ca/ca.key can be anybody, so keep it off the nodes.
+            The key ca/ca.key can sign a certificate for any node or client. Keep that key off the nodes.
 
             Examples:
               latchctl cert cluster latchd.yaml
