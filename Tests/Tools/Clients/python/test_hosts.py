@@ -106,16 +106,22 @@ class Host(Case):
         self.serves("-c", "import pyuwsgi, sys; pyuwsgi.run(sys.argv[1:])", "--master", "--processes=2", "--need-app",
                     "--http-socket=@", "--wsgi-file=app.py", "--die-on-term", "--worker-reload-mercy=1", *words)
 
+    def queue(self, folder, tasks):
+        """Returns the ids of the tasks. Call it before Celery starts: its worker dies if it reads a half-written task."""
+        (folder / "tasks.py").write_text(CELERY)
+        for name in ("broker", "results"):
+            (folder / name).mkdir()
+        ask = f"import tasks; print(*(tasks.work.delay(*arguments).id for arguments in {tasks}))"
+        return subprocess.check_output([sys.executable, "-c", ask], cwd=folder, env=self.environment, text=True).split()
+
     def celery(self, pool):
-        (self.folder / "tasks.py").write_text(CELERY)
-        for folder in ("broker", "results"):
-            (self.folder / folder).mkdir()
+        ids = self.queue(self.folder, [[n == 0] for n in range(8)])
         self.start("-m", "celery", "--app=tasks", "worker", f"--pool={pool}", "--concurrency=3", "--without-mingle",
                    "--without-gossip", "--without-heartbeat")
         ask = """if True:
-            import tasks
-            print(len({one.get(timeout=80, interval=0.05) for one in [tasks.work.delay(n == 0) for n in range(8)]}))"""
-        told = subprocess.check_output([sys.executable, "-c", ask], cwd=self.folder, env=self.environment, text=True)
+            import sys, tasks
+            print(len({tasks.queue.AsyncResult(one).get(timeout=80, interval=0.05) for one in sys.argv[1:]}))"""
+        told = subprocess.check_output([sys.executable, "-c", ask, *ids], cwd=self.folder, env=self.environment, text=True)
         self.assertEqual(told, "8\n")
 
 
@@ -148,20 +154,18 @@ class Servers(Host):
 
 @variant
 class UnderLatchctl(Host):
-    def compare(self, words, begin):
+    def compare(self, words, before=lambda _: None, after=lambda: None):
         """The default mode is the control: it loses the task."""
         for options, is_drain in ([], False), (["--kill-mode=mixed"], False), (["--kill-mode=mixed"], True):
             folder = pathlib.Path(tempfile.mkdtemp(dir=self.folder))
             (folder / "app.py").write_text(SLOW)
-            (folder / "tasks.py").write_text(CELERY)
-            for name in ("broker", "results"):
-                (folder / name).mkdir()
+            before(folder)
             run = self.enterContext(subprocess.Popen(
                 [f"{self.nodes.programs}/latchctl", "run", "--ttl=10m", "--timeout=30s", "--participant=server", *options,
                  self.name, "--", sys.executable, "-u", "-m", *words], cwd=folder, env=self.environment,
                 stdout=self.enterContext((folder / "log").open("w")), stderr=subprocess.STDOUT, start_new_session=True))
             self.addCleanup(run.kill)
-            begin(folder)
+            after()
             until("the task", PATIENCE, (folder / "working").exists)
             if is_drain:
                 self.nodes.latchctl("evict", self.name, "server", "--drain", "5m", "--yes")
@@ -177,17 +181,17 @@ class UnderLatchctl(Host):
     def test_gunicorn_finishes_its_request_with_kill_mode_mixed(self):
         port = free_ports(1)[0]
 
-        def begin(_):
+        def request():
             until("the host", PATIENCE, lambda: get(f"http://127.0.0.1:{port}/")[0] == 200)
             with socket.create_connection(("127.0.0.1", port)) as link:
                 link.sendall(b"GET /work HTTP/1.0\r\n\r\n")
 
-        self.compare(["gunicorn", "--no-control-socket", f"--bind=127.0.0.1:{port}", "app:application"], begin)
+        self.compare(["gunicorn", "--no-control-socket", f"--bind=127.0.0.1:{port}", "app:application"], after=request)
 
     def test_celery_finishes_its_task_with_kill_mode_mixed(self):
         self.compare(
             ["celery", "--app=tasks", "worker", "--concurrency=1", "--without-mingle", "--without-gossip", "--without-heartbeat"],
-            lambda folder: subprocess.check_call([sys.executable, "-c", "import tasks; tasks.work.delay()"], cwd=folder))
+            before=lambda folder: self.queue(folder, [[]]))
 
 
 class Runtimes(Case):
