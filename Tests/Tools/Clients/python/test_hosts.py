@@ -56,9 +56,13 @@ SLOW = """if True:
     import subprocess
 
     def work():
-        subprocess.run("touch working; until grep -qE 'Handling signal: term|Warm shutdown' log; do sleep 0.05; done",
-                       shell=True, check=True)
-        open("finished", "w").close()
+        end = "lost"
+        try:
+            subprocess.run("touch working; until grep -qE 'Handling signal: term|Warm shutdown' log; do sleep 0.05; done",
+                           shell=True, check=True)
+            end = "finished"
+        finally:
+            open(end, "w").close()
 
     def application(environment, respond):
         if environment["PATH_INFO"] == "/work":
@@ -171,11 +175,17 @@ class UnderLatchctl(Host):
                 self.nodes.latchctl("evict", self.name, "server", "--drain", "5m", "--yes")
             else:
                 run.terminate()
+            if not options:
+                until("the loss of the task", PATIENCE, (folder / "lost").exists)
+                # Celery can hang at its exit, if it has just replaced the process of the task. The kernel kills the new
+                # process with the thread that started it, and its lock of the pool's queue stays taken.
+                run.kill()
+                continue
             with contextlib.suppress(subprocess.TimeoutExpired):
                 run.wait(PATIENCE)
             # After a hang, the living processes show whether the server or latchctl has not ended.
             living = subprocess.getoutput(f"ps -o pid,ppid,stat,wchan:20,args -s {run.pid}")
-            self.assertEqual((run.returncode, (folder / "finished").exists()), (119 if is_drain else 0, bool(options)),
+            self.assertEqual((run.returncode, (folder / "finished").exists()), (119 if is_drain else 0, True),
                              (folder / "log").read_text() + living)
 
     def test_gunicorn_finishes_its_request_with_kill_mode_mixed(self):
