@@ -255,7 +255,10 @@ public final class LeaderLatch implements Closeable {
         } catch (InterruptedException | RuntimeException | Error failure) {
             synchronized (monitor) {
                 boolean isNews = end == null && !client.threads.isClosed();
-                end = failure instanceof RuntimeException known ? known : new IllegalStateException(failure);
+                // The close ends this thread with an interrupt, and stays the cause.
+                if (end == null) {
+                    end = failure instanceof RuntimeException known ? known : new IllegalStateException(failure);
+                }
                 if (grant != null) {
                     // The work may still run, so the latch passes on only after a TTL.
                     grant.place.lose("failed", "the thread of the election has failed");

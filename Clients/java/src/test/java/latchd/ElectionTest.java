@@ -75,11 +75,14 @@ class ElectionTest extends Fixture {
     @Test
     void aClosedWaiterLeavesAndARefusalEndsTheElection() throws Exception {
         rival.acquire(name, RIVAL);
-        try (LeaderLatch waiter = new LeaderLatch(client, name, LONG)) {
+        LeaderLatch waiter = new LeaderLatch(client, name, LONG);
+        try (waiter) {
             waiter.start();
             queueBecomes("rival", "me");
             relay.on("Release", Relay.late(300));
         }
+        fails(Kind.CLOSED, waiter::await);
+        fails(Kind.CLOSED, () -> waiter.runAsLeader(grant -> { }));
         assertEquals(List.of("rival"), rival.get(name).participants());
         LeaderLatch wrong = new LeaderLatch(client, name, LONG.slots(2));
         wrong.start();
