@@ -39,10 +39,10 @@ struct LatchV1ContractTests {
 
     @Test("A Join ends with unknown-session if the participant's session ends while it waits")
     func queuedSessionEnds() async throws {
-        try await onEveryNode("v1-zombie") { connection, name in
+        try await onEveryNode("v1-zombie", ttl: 2_000) { connection, name, ttl in
             let caller = LatchV1Caller(connection, name)
-            let (one, two) = (try await caller.open(), try await caller.open(ttl: 2_000))
-            _ = try await caller.joinOnce(one, "holder")
+            _ = try await caller.joinOnce(caller.open(), "holder")
+            let two = try await caller.open(ttl: ttl)
             try await caller.join(two, "zombie") { stream in
                 try await stream.wait("a place") { $0.state == .queued }
                 // The session is not renewed, so it expires.

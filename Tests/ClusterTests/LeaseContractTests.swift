@@ -177,17 +177,18 @@ struct LeaseContractTests {
 
     @Test("the end of a lease frees all its latches in one entry", arguments: [true, false])
     func end(isRevoked: Bool) async throws {
-        try await onEveryNode("lease-end-\(isRevoked)") { connection, name in
+        try await onEveryNode("lease-end-\(isRevoked)", ttl: isRevoked ? 120_000 : 4_000) {
+            connection, name, ttl in
             let heir = try await LeaseCaller(connection, name)
             try await heir.on(name + "-3").acquire(3, "holder")
-            let lease = try await LeaseCaller(connection, name, ttl: isRevoked ? 120_000 : 4_000)
+            let lease = try await LeaseCaller(connection, name, ttl: ttl)
             let names = [name + "-1", name + "-2"]
             for (number, name) in zip(UInt64(1)..., names) {
                 // The lease's own second waiter gets no term.
                 try await lease.on(name).acquire(number, "old")
                 try await lease.on(name).acquire(number + 10, "older")
                 try await heir.on(name).acquire(number, "heir")
-                try await #expect(lease.renew().state == .alive)
+                try inTime(await lease.renew().state == .alive, "the lease has ended")
             }
             try await lease.follow(lease.on(name + "-3").request(3, "waiter")) { waiter in
                 try await lease.watch { watch in

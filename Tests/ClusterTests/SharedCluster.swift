@@ -51,3 +51,21 @@ func onEveryNode(
         }
     }
 }
+
+/// The same for a test in which a lease or a session expires. Other tests load the shared cluster,
+/// so the expiry can come before a step that needs the lease. That counts as ``TooSlow``.
+func onEveryNode(
+    _ test: String, ttl: UInt64,
+    _ body: (NodeConnection, _ name: String, _ ttl: UInt64) async throws -> Void
+) async throws {
+    try await onEveryNode(test) { connection, name in
+        try await withShortTime(ttl, test: name) { ttl in
+            do {
+                try await body(connection, "\(name)-\(ttl)", ttl)
+            } catch {
+                try inTime(!"\(error)".contains(" is over"), "\(error)")
+                throw error
+            }
+        }
+    }
+}
