@@ -169,6 +169,24 @@ func TestAClosedClientRenewsUntilItsBlockHasEnded(t *testing.T) {
 	}
 }
 
+func TestCloseBesideABlockEndsAWaitForALease(t *testing.T) {
+	f, client, ctx := start(t)
+	err := client.WithLatch(ctx, "a", func(context.Context, *Grant) error {
+		// The fake answers nothing meanwhile.
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		result := make(chan error, 1)
+		go func() {
+			_, err := client.Acquire(ctx, "b", TTL(time.Minute))
+			result <- err
+		}()
+		until(t, client, func() bool { return client.pools[time.Minute] != nil })
+		must(t, client.Close())
+		return next(t, result)
+	})
+	expect(t, err, ErrClosed, "")
+}
+
 func TestABlockThatKeepsAPreemptorWaitingGoesOnWithAWarning(t *testing.T) {
 	f, client, ctx := start(t)
 	lines := logOf(client)

@@ -75,6 +75,8 @@ func (c *Client) admit(ctx context.Context, p *place) error {
 
 		select {
 		case <-current.done:
+		case <-c.closed:
+			return errClosed()
 		case <-ctx.Done():
 			return interrupted(ctx.Err(), failures{{"", passing(ErrUnavailable, "", "no lease was granted")}}, began)
 		}
