@@ -27,11 +27,13 @@ final class Received<Message: Sendable>: Sendable {
     func wait(
         _ what: String, for matches: (Message) -> Bool
     ) async throws -> Message {
-        try await eventually(what) {
-            if let found = messages.first(where: matches) { return found }
-            if case .failure(let error) = state.withLock({ $0.end }) { throw error }
+        try await eventually(what) { () -> Result<Message, any Error>? in
+            // The end is read first, because a message can arrive just before it.
+            let end = state.withLock { $0.end }
+            if let found = messages.first(where: matches) { return .success(found) }
+            if case .failure(let error) = end { return .failure(error) }
             return nil
-        }
+        }.get()
     }
 
     /// Waits for the end of the stream. Returns its error, if there is one.

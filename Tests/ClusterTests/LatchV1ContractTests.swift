@@ -44,7 +44,7 @@ struct LatchV1ContractTests {
             _ = try await caller.joinOnce(caller.open(), "holder")
             let two = try await caller.open(ttl: ttl)
             try await caller.join(two, "zombie") { stream in
-                try await stream.wait("a place") { $0.state == .queued }
+                try await beforeExpiry { try await stream.wait("a place") { $0.state == .queued } }
                 // The session is not renewed, so it expires.
                 try await stream.wait("its end") { $0.state == .out }
                 let error = try await stream.waitForEnd()

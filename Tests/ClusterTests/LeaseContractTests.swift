@@ -183,21 +183,24 @@ struct LeaseContractTests {
             try await heir.on(name + "-3").acquire(3, "holder")
             let lease = try await LeaseCaller(connection, name, ttl: ttl)
             let names = [name + "-1", name + "-2"]
-            for (number, name) in zip(UInt64(1)..., names) {
-                // The lease's own second waiter gets no term.
-                try await lease.on(name).acquire(number, "old")
-                try await lease.on(name).acquire(number + 10, "older")
-                try await heir.on(name).acquire(number, "heir")
-                try inTime(await lease.renew().state == .alive, "the lease has ended")
-            }
-            try await lease.follow(lease.on(name + "-3").request(3, "waiter")) { waiter in
-                try await lease.watch { watch in
-                    if isRevoked { try await lease.revoke() }
-                    try await #expect(watch.waitForEnd() == nil)
-                    #expect(watch.messages.last?.state == .lost)
+            try await beforeExpiry {
+                for (number, name) in zip(UInt64(1)..., names) {
+                    // The lease's own second waiter gets no term.
+                    try await lease.on(name).acquire(number, "old")
+                    try await lease.on(name).acquire(number + 10, "older")
+                    try await heir.on(name).acquire(number, "heir")
+                    try inTime(await lease.renew().state == .alive, "the lease has ended")
                 }
-                let error = try await waiter.waitForEnd()
-                #expect(error?.code == .failedPrecondition && error?.reason == "unknown-session")
+                try await lease.follow(lease.on(name + "-3").request(3, "waiter")) { waiter in
+                    try await lease.watch { watch in
+                        if isRevoked { try await lease.revoke() }
+                        try await #expect(watch.waitForEnd() == nil)
+                        #expect(watch.messages.last?.state == .lost)
+                    }
+                    let error = try await waiter.waitForEnd()
+                    #expect(
+                        error?.code == .failedPrecondition && error?.reason == "unknown-session")
+                }
             }
             var tokens: Set<UInt64> = []
             for name in names {

@@ -1,4 +1,5 @@
 import ClusterHarness
+import GRPCCore
 import LatchClient
 import LocalMachine
 import SeededRandom
@@ -52,20 +53,22 @@ func onEveryNode(
     }
 }
 
-/// The same for a test in which a lease or a session expires. Other tests load the shared cluster,
-/// so the expiry can come before a step that needs the lease. That counts as ``TooSlow``.
+/// The same for a test in which a lease or a session expires, as in ``withShortTime(_:test:_:)``.
 func onEveryNode(
     _ test: String, ttl: UInt64,
     _ body: (NodeConnection, _ name: String, _ ttl: UInt64) async throws -> Void
 ) async throws {
     try await onEveryNode(test) { connection, name in
-        try await withShortTime(ttl, test: name) { ttl in
-            do {
-                try await body(connection, "\(name)-\(ttl)", ttl)
-            } catch {
-                try inTime(!"\(error)".contains(" is over"), "\(error)")
-                throw error
-            }
-        }
+        try await withShortTime(ttl, test: name) { try await body(connection, "\(name)-\($0)", $0) }
+    }
+}
+
+/// Runs steps that need a living lease or session. Throws ``TooSlow`` if it has ended first.
+func beforeExpiry(_ steps: () async throws -> Void) async throws {
+    do {
+        try await steps()
+    } catch let error as RPCError {
+        try inTime(error.reason != "unknown-session", error.message)
+        throw error
     }
 }
