@@ -110,7 +110,7 @@ class Host(Case):
         self.serves("-c", "import pyuwsgi, sys; pyuwsgi.run(sys.argv[1:])", "--master", "--processes=2", "--need-app",
                     "--http-socket=@", "--wsgi-file=app.py", "--die-on-term", "--worker-reload-mercy=1", *words)
 
-    def queue(self, folder, tasks):
+    def queue_tasks(self, folder, tasks):
         """Returns the ids of the tasks. Call it before Celery starts: its worker dies if it reads a half-written task."""
         (folder / "tasks.py").write_text(CELERY)
         for name in ("broker", "results"):
@@ -119,7 +119,7 @@ class Host(Case):
         return subprocess.check_output([sys.executable, "-c", ask], cwd=folder, env=self.environment, text=True).split()
 
     def celery(self, pool):
-        ids = self.queue(self.folder, [[n == 0] for n in range(8)])
+        ids = self.queue_tasks(self.folder, [[n == 0] for n in range(8)])
         self.start("-m", "celery", "--app=tasks", "worker", f"--pool={pool}", "--concurrency=3", "--without-mingle",
                    "--without-gossip", "--without-heartbeat")
         ask = """if True:
@@ -164,18 +164,19 @@ class UnderLatchctl(Host):
             folder = pathlib.Path(tempfile.mkdtemp(dir=self.folder))
             (folder / "app.py").write_text(SLOW)
             before(folder)
+            name = self.name + folder.name
             run = self.enterContext(subprocess.Popen(
                 [f"{self.nodes.programs}/latchctl", "run", "--ttl=10m", "--timeout=30s", "--participant=server", *options,
-                 self.name, "--", sys.executable, "-u", "-m", *words], cwd=folder, env=self.environment,
+                 name, "--", sys.executable, "-u", "-m", *words], cwd=folder, env=self.environment,
                 stdout=self.enterContext((folder / "log").open("w")), stderr=subprocess.STDOUT, start_new_session=True))
             self.addCleanup(run.kill)
             after()
             until("the task", PATIENCE, (folder / "working").exists)
             if is_drain:
-                self.nodes.latchctl("evict", self.name, "server", "--drain", "5m", "--yes")
+                self.nodes.latchctl("evict", name, "server", "--drain", "5m", "--yes")
             else:
                 run.terminate()
-            if not options:
+            if not options and words[0] == "celery":
                 until("the loss of the task", PATIENCE, (folder / "lost").exists)
                 # Celery can hang at its exit, if it has just replaced the process of the task. The kernel kills the new
                 # process with the thread that started it, and its lock of the pool's queue stays taken.
@@ -185,7 +186,7 @@ class UnderLatchctl(Host):
                 run.wait(PATIENCE)
             # After a hang, the living processes show whether the server or latchctl has not ended.
             living = subprocess.getoutput(f"ps -o pid,ppid,stat,wchan:20,args -s {run.pid}")
-            self.assertEqual((run.returncode, (folder / "finished").exists()), (119 if is_drain else 0, True),
+            self.assertEqual((run.returncode, (folder / "finished").exists()), (119 if is_drain else 0, bool(options)),
                              (folder / "log").read_text() + living)
 
     def test_gunicorn_finishes_its_request_with_kill_mode_mixed(self):
@@ -201,7 +202,7 @@ class UnderLatchctl(Host):
     def test_celery_finishes_its_task_with_kill_mode_mixed(self):
         self.compare(
             ["celery", "--app=tasks", "worker", "--concurrency=1", "--without-mingle", "--without-gossip", "--without-heartbeat"],
-            before=lambda folder: self.queue(folder, [[]]))
+            before=lambda folder: self.queue_tasks(folder, [[]]))
 
 
 class Runtimes(Case):
