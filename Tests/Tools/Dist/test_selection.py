@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What `make test ONLY=NAME` selects, builds and counts."""
 import os
+import select
 import shutil
 import subprocess
 import tempfile
@@ -70,6 +71,17 @@ class Selection(unittest.TestCase):
         output = self.select("go", "--seeds", "1", status=1)
         for line in self.parts(""):
             self.assertEqual(output.count(f"== {line.partition('|')[0]}\n"), 1, line)
+
+    def test_no_part_outlives_a_run_that_is_terminated_repeatedly(self):
+        # make passes on a SIGTERM that its whole process group has got already.
+        os.mkfifo(self.root / "alive")
+        self.write("latchdPackageTests.xctest", "exec sleep 120 > alive")
+        with subprocess.Popen([self.root / ".ci/test"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                              env=os.environ | {"ONLY": "OneTests", "PATH": f"{self.root}:{os.environ['PATH']}"}) as run:
+            alive = self.enterContext((self.root / "alive").open())
+            while run.poll() is None:
+                run.terminate()
+        self.assertTrue(select.select([alive], [], [], 60)[0], "the part still runs")
 
 
 if __name__ == "__main__":
