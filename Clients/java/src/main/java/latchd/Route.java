@@ -24,6 +24,8 @@ final class Route {
     volatile Routes.Lane lane;
     volatile Call owner;
     volatile boolean isBusy;
+    /** Whether the newest try belongs to another lane than the renewals. */
+    volatile boolean isLent;
     /** Far in the past unless the connection is open and has had an answer. */
     volatile long answeredAt = -Clock.NEVER;
     private final String cluster;

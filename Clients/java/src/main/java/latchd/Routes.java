@@ -122,6 +122,12 @@ final class Routes {
         }
     }
 
+    /** The renewals have a route that works, so they no longer keep those on which other calls got no answer. */
+    synchronized void giveUpLent() {
+        all.stream().filter(one -> one.lane == Lane.RENEWAL && one.isLent && one.isBusy)
+            .forEach(route -> route.lane = null);
+    }
+
     /** Leaves a node that works for a better one. */
     synchronized void moveTo(String next) {
         if (!address.equals(next)) {

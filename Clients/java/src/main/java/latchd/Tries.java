@@ -176,6 +176,7 @@ class Tries {
             nextTry = Clock.now() + gap(++tries);
             tellRace(rules -> rules.sent(tries, Clock.now()));
             chosen.forEach(route -> open.put(route, tries));
+            chosen.forEach(route -> route.isLent = lane != Lane.RENEWAL);
             chosen.forEach(route -> route.start(call, replies::add));
         }
     }
@@ -184,6 +185,8 @@ class Tries {
         if (open.get(winner) > standingTry && !isOnlyBusy()) {
             routes.turns.won();
             routes.adopt(lane, moves, winner);
+        } else if (lane == Lane.RENEWAL) {
+            routes.giveUpLent();
         }
     }
 

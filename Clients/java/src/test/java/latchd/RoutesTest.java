@@ -1,0 +1,85 @@
+package latchd;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.util.List;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import latchd.Routes.Lane;
+import org.junit.jupiter.api.Test;
+
+/** The test plays a balancer, and decides which connection gets an answer. */
+class RoutesTest {
+    private static final int PATIENCE = 60_000;
+    private volatile boolean isWanted = true;
+
+    @Test
+    void theRenewalsCloseASilentConnectionThatACallHasBorrowed() throws Exception {
+        Threads threads = new Threads();
+        try (ServerSocket balancer = new ServerSocket(0, 1000, InetAddress.getByName("127.0.0.1"))) {
+            balancer.setSoTimeout(PATIENCE);
+            Routes routes = new Routes(List.of("127.0.0.1:" + balancer.getLocalPort()), new Tls(null), null, threads);
+            routes.setUser(this, true);
+            try (Socket first = renew(routes, balancer)) {
+                FutureTask<Route.Reply> call = start(routes, Lane.CALL, "Get", 10);
+                assertTrue(request(first).contains("/Get "));
+                isWanted = false;
+                assertThrows(ExecutionException.class, call::get);
+                renew(routes, balancer).close();
+                assertEquals("", request(first));
+            }
+        } finally {
+            threads.close();
+        }
+    }
+
+    private FutureTask<Route.Reply> start(Routes routes, Lane lane, String method, long pause) {
+        Tries tries = new Tries(routes, lane, new Route.Call(method, new Json(), "")) {
+            @Override
+            long gap(int number) {
+                return pause;
+            }
+
+            @Override
+            void checkWanted() {
+                if (lane == Lane.CALL && !isWanted) {
+                    throw LatchException.closed("call");
+                }
+            }
+        };
+        FutureTask<Route.Reply> task = new FutureTask<>(() -> tries.run(Clock.now() + PATIENCE));
+        new Thread(task).start();
+        return task;
+    }
+
+    /** Answers a renewal, and returns its new connection. */
+    private Socket renew(Routes routes, ServerSocket balancer) throws Exception {
+        FutureTask<Route.Reply> renewal = start(routes, Lane.RENEWAL, "Renew", PATIENCE);
+        Socket socket = balancer.accept();
+        while (!request(socket).contains("/Renew ")) {
+            socket.close();
+            socket = balancer.accept();
+        }
+        socket.getOutputStream().write("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}".getBytes(UTF_8));
+        renewal.get();
+        return socket;
+    }
+
+    /** Is empty at the end of the connection. */
+    private static String request(Socket socket) throws IOException {
+        socket.setSoTimeout(PATIENCE);
+        StringBuilder text = new StringBuilder();
+        for (int next = socket.getInputStream().read(); next >= 0 && next != '}'; ) {
+            text.append((char) next);
+            next = socket.getInputStream().read();
+        }
+        return text.toString();
+    }
+}
