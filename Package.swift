@@ -27,6 +27,9 @@ let grpcCore = product("GRPCCore", "grpc-swift-2")
 let grpcProtobuf = product("GRPCProtobuf", "grpc-swift-protobuf")
 let metrics = product("CoreMetrics", "swift-metrics", trait: "Metrics")
 
+let collections: Package.Dependency = .package(
+    url: "https://github.com/apple/swift-collections.git", from: "1.6.0")
+
 let package = Package(
     name: "latchd",
     platforms: [.macOS(.v15)],
@@ -44,7 +47,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-nio.git", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-http2.git", from: "1.46.0"),
         .package(url: "https://github.com/apple/swift-log.git", from: "1.16.2"),
-        .package(url: "https://github.com/apple/swift-collections.git", from: "1.6.0"),
+        collections,
         .package(url: "https://github.com/apple/swift-protobuf.git", from: "1.39.0"),
         .package(url: "https://github.com/apple/swift-argument-parser.git", from: "1.8.2"),
         .package(url: "https://github.com/jpsim/Yams.git", from: "6.2.2"),
@@ -418,6 +421,8 @@ if Context.environment["LATCH_QUICK"] == "1" {
     ]
     package.products = []
     package.targets.removeAll { !pure.contains($0.name) }
+    // SwiftPM plans every dependency again after a new file or in a new shell, even an unused one.
+    package.dependencies = [collections]
 }
 
 // `Tests/Tools/Fuzz/fuzz` sets this variable. The package of our users has no unsafe flags.
