@@ -69,7 +69,7 @@ package struct AccessRules: Sendable {
 
     private mutating func adopt(_ new: [AccessRule]) {
         rules = new
-        table = RuleTable(new)
+        table = new.isEmpty ? .empty : RuleTable(new)
         keyRights = KeyRights(new)
         admitsStrangers = new.contains { $0.identity == AccessRule.anonymous }
     }
