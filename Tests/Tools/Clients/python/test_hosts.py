@@ -158,7 +158,7 @@ class Servers(Host):
 
 @variant
 class UnderLatchctl(Host):
-    def compare(self, words, before=lambda _: None, after=lambda: None):
+    def compare(self, words, before=lambda _: None, after=lambda: None, can_hang=False):
         """The default mode is the control: it loses the task."""
         for options, is_drain in ([], False), (["--kill-mode=mixed"], False), (["--kill-mode=mixed"], True):
             folder = pathlib.Path(tempfile.mkdtemp(dir=self.folder))
@@ -176,7 +176,7 @@ class UnderLatchctl(Host):
                 self.nodes.latchctl("evict", name, "server", "--drain", "5m", "--yes")
             else:
                 run.terminate()
-            if not options and words[0] == "celery":
+            if can_hang and not options:
                 until("the loss of the task", PATIENCE, (folder / "lost").exists)
                 # Celery can hang at its exit, if it has just replaced the process of the task. The kernel kills the new
                 # process with the thread that started it, and its lock of the pool's queue stays taken.
@@ -202,7 +202,7 @@ class UnderLatchctl(Host):
     def test_celery_finishes_its_task_with_kill_mode_mixed(self):
         self.compare(
             ["celery", "--app=tasks", "worker", "--concurrency=1", "--without-mingle", "--without-gossip", "--without-heartbeat"],
-            before=lambda folder: self.queue_tasks(folder, [[]]))
+            before=lambda folder: self.queue_tasks(folder, [[]]), can_hang=True)
 
 
 class Runtimes(Case):
