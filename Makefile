@@ -42,12 +42,12 @@ release: setup ## Build latchd and latchctl for use: .build/release
 	@.ci/build -c release --product latchd
 	@.ci/build -c release --product latchctl
 
-quick: .build/core ## Build and test only the pure core: Raft and the state machine; ONLY=PauseTests selects
-	@LATCH_QUICK=1 .ci/test --package-path $< --scratch-path .build/quick
+quick: .build/core/Package.swift ## Build and test only the pure core: Raft and the state machine; ONLY=PauseTests selects
+	@LATCH_QUICK=1 .ci/test --package-path $(<D) --scratch-path .build/quick
 
 # The pure core has fewer dependencies, so it needs a Package.resolved of its own.
-.build/core:
-	@mkdir -p $@ && ln -s ../../Package.swift ../../Sources ../../Tests $@
+.build/core/Package.swift:
+	@mkdir -p $(@D) && ln -sf ../../Sources ../../Tests ../../Package.swift $(@D)
 
 test: setup ## Build and run all tests, up to real processes; ONLY=PauseTests selects
 	@.ci/test $(TEST_FLAGS)

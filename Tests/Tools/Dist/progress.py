@@ -15,7 +15,7 @@ printf '[1/9] Compiling First\nwarning: noise\n[2/9] Comp'
 read -r _
 echo 'iling Second'
 read -r status
-[ "$status" = 0 ] || echo 'Main.swift:1: error: broken'
+[ "$status" = 0 ] || echo '/clone/.build/core/Main.swift:1: error: broken'
 exit "$status"
 """
 
@@ -39,7 +39,7 @@ def check(folder, ends, start, arguments, status):
     build.stdin.write(b"%d\n" % status)
     assert build.wait() == status
     if status:
-        expect("error: broken")
+        expect("/clone/Main.swift:1: error: broken")
     assert "noise" not in seen, seen
     return seen
 
