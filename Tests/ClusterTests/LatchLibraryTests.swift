@@ -317,15 +317,18 @@ struct LatchLibraryTests {
     @Test("an observer sees every term while node after node is killed")
     func observe() async throws {
         try await Self.withClient { cluster, client in
-            let seen = Shared<[UInt64]>([])
+            let (seen, isObserving) = (Shared<[UInt64]>([]), Shared(false))
             let watching = Task {
                 for try await observation in try client.observe("observed") {
                     #expect(!observation.isReset)
+                    isObserving.withLock { $0 = true }
                     seen.withLock { seen in
                         seen += observation.terms.filter { $0.ended != nil }.map(\.fencingToken)
                     }
                 }
             }
+            // An observer gets no term that has ended before its first observation.
+            try await until("it observes") { isObserving.withLock { $0 } }
             var granted: [UInt64] = []
             for id in cluster.ids {
                 for _ in 0..<3 {
@@ -342,10 +345,7 @@ struct LatchLibraryTests {
                 try await cluster.catchUp(id)
             }
             let expected = granted
-            try await until("all terms are seen") {
-                seen.withLock { $0.count } >= expected.count
-            }
-            // The first term may have begun before the observer.
+            try await until("the last term is seen") { seen.withLock { $0.last } == expected.last }
             #expect(seen.withLock { $0 } == expected)
             watching.cancel()
             let stale = try await client.latch("observed", consistency: .stale)
