@@ -60,6 +60,16 @@ struct DamageTests {
         #expect(HistoryChecker.check(damaged).isViolation)
     }
 
+    @Test(
+        "an unanswered call of the holder excuses no concealed loss",
+        arguments: [#"hand-over "b" lease=13 token=16 to="t""#, "release lease=13 request=2"])
+    func unanswered(call: String) throws {
+        let history = try HistoryText.parse(Self.good + "\n27 c6 n2 29500000ns..? \(call)")
+        #expect(!HistoryChecker.check(history).isViolation)
+        let damaged = try #require(Damage.concealedLoss.done(to: history))
+        #expect(HistoryChecker.check(damaged).isViolation)
+    }
+
     @Test("a history that cannot have a damage says so, and the checker misses nothing")
     func nothingToDamage() {
         let check = SelfCheck(of: [], budget: .standard)

@@ -130,9 +130,7 @@ extension LeaseScans {
         var ends = handOvers.filter { isOperatorsHandOver($0, of: token) && hasSucceeded($0) }
         let evicts = facts.hasOwnName(acquisition) ? facts.evicts[acquisition.name] : nil
         ends += ((evicts ?? []) + facts.deletes[acquisition.latch, default: []]).filter {
-            guard hasSucceeded($0) else { return false }
-            if case .evict(_, _, _, token) = history[$0].call { return true }
-            return history[$0].invoked > arrival(held)
+            hasSucceeded($0) && (isEviction($0, of: token) || history[$0].invoked > arrival(held))
         }
         ends += acquisition.attempts.filter {
             history[$0].acquireAnswer != nil && history[$0].shownHead == nil && includes($0, held)
@@ -143,7 +141,13 @@ extension LeaseScans {
             ends.append(sight)
             break
         }
-        return ends.filter { arrival($0) < givenUp }.min { arrival($0) < arrival($1) }
+        // An eviction that names the token succeeds only if the holder has not given it up.
+        return ends.filter { arrival($0) < givenUp || isEviction($0, of: token) }
+            .min { arrival($0) < arrival($1) }
+    }
+
+    private func isEviction(_ position: Int, of token: UInt64) -> Bool {
+        if case .evict(_, _, _, token) = history[position].call { true } else { false }
     }
 
     private func hasSucceeded(_ position: Int) -> Bool {

@@ -176,7 +176,7 @@ package enum Damage: String, CaseIterable, Sendable {
 
     private func concealedLoss(_ operations: [ClientOperation]) -> [ClientOperation]? {
         for held in operations {
-            guard case .acquire(_, let lease, let request, let name, _, _, _) = held.call,
+            guard case .acquire(_, let lease, _, let name, _, _, _) = held.call,
                 case .acquired(.holding(_, _, let token, _)) = held.outcome,
                 let evicted = operations.first(where: {
                     $0.call
@@ -184,9 +184,6 @@ package enum Damage: String, CaseIterable, Sendable {
                             latch: held.call.latch, participant: name, session: nil, token: token)
                         && $0.outcome == .done
                 })?.returned,
-                !operations.contains(where: {
-                    $0.call == .release(lease: lease, requestID: request) && $0.invoked <= evicted
-                }),
                 operations.contains(where: { $0.renews(lease) && $0.invoked > evicted })
             else { continue }
             return operations.map { operation in
