@@ -64,12 +64,18 @@ extension Calls {
     ) async throws -> (response: Response, sentAt: ContinuousClock.Instant) {
         let (sentAt, era): (ContinuousClock.Instant, Int) = (now, cluster.era)
         let overlap: Overlap = attempt.overlap
-        try await call(
-            method, request, in: attempt,
-            onResponse: { bytes in
-                overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
-                return false
-            })
+        do {
+            try await call(
+                method, request, in: attempt,
+                onResponse: { bytes in
+                    overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
+                    return false
+                })
+        } catch let error as RPCError where error.code == .deadlineExceeded {
+            // If every write outlasts the timeout, only this gives the next one enough time.
+            noteWrite(took: settings.timeout)
+            throw error
+        }
         guard let reply = overlap.reply.withLock({ $0.take() }), reply.era == era else {
             throw RPCError.endOfStream
         }
