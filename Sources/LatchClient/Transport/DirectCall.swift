@@ -40,12 +40,14 @@ extension Calls {
     ) async throws {
         var metadata = Metadata()
         cluster.sign(&metadata)
+        let sentAt: ContinuousClock.Instant = now
         let call = DirectCall(
             method: method, metadata: metadata, request: try request.serializedBytes(),
             timeout: attempt.options.timeout ?? firstAnswerTime,
             patience: settings.streamPatience, overlap: attempt.overlap, isStream: isStream,
             onResponse: { [overlap = attempt.overlap, endpoint = attempt.endpoint] bytes in
-                overlap.responder.withLock { $0 = endpoint }
+                let last: Endpoint? = overlap.responder.withLock { exchange(&$0, with: endpoint) }
+                if last == nil { self.noteWrite(took: self.now - sentAt) }
                 return try onResponse(bytes)
             })
         do {
@@ -54,6 +56,10 @@ extension Calls {
             }
         } catch let error as RPCError {
             cluster.record(refusal: error, of: attempt.endpoint)
+            // If every write outlasts the timeout, only this gives the next one enough time.
+            if error.code == .deadlineExceeded, attempt.overlap.responder.withLock({ $0 == nil }) {
+                noteWrite(took: settings.timeout)
+            }
             throw error
         }
     }
@@ -64,22 +70,15 @@ extension Calls {
     ) async throws -> (response: Response, sentAt: ContinuousClock.Instant) {
         let (sentAt, era): (ContinuousClock.Instant, Int) = (now, cluster.era)
         let overlap: Overlap = attempt.overlap
-        do {
-            try await call(
-                method, request, in: attempt,
-                onResponse: { bytes in
-                    overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
-                    return false
-                })
-        } catch let error as RPCError where error.code == .deadlineExceeded {
-            // If every write outlasts the timeout, only this gives the next one enough time.
-            noteWrite(took: settings.timeout)
-            throw error
-        }
+        try await call(
+            method, request, in: attempt,
+            onResponse: { bytes in
+                overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
+                return false
+            })
         guard let reply = overlap.reply.withLock({ $0.take() }), reply.era == era else {
             throw RPCError.endOfStream
         }
-        noteWrite(took: now - reply.sentAt)
         return (try Response(serializedBytes: reply.bytes), reply.sentAt)
     }
 }
