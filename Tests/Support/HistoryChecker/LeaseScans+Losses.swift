@@ -114,8 +114,8 @@ extension LeaseScans {
         return nil
     }
 
-    /// Returns the first answer that shows that a grant is over, unless its holder may have given
-    /// it up by then.
+    /// Returns the first answer that shows that a grant is over, and that its holder has not given
+    /// it up.
     private func forcedEnd(
         of token: UInt64, _ acquisition: Leases.Acquisition, shownAt held: Int
     ) -> Int? {
@@ -127,10 +127,13 @@ extension LeaseScans {
             return lease == acquisition.key.lease
         }
         let givenUp = (acquisition.releases + own).map { history[$0].invoked }.min() ?? .max
-        var ends = handOvers.filter { isOperatorsHandOver($0, of: token) && hasSucceeded($0) }
-        let evicts = facts.hasOwnName(acquisition) ? facts.evicts[acquisition.name] : nil
-        ends += ((evicts ?? []) + facts.deletes[acquisition.latch, default: []]).filter {
-            hasSucceeded($0) && (isEviction($0, of: token) || history[$0].invoked > arrival(held))
+        let evicts = facts.hasOwnName(acquisition) ? facts.evicts[acquisition.name] ?? [] : []
+        // A call that names the token succeeds only if the holder has not given it up.
+        let proofs: [Int] = (handOvers + evicts).filter {
+            hasSucceeded($0) && (isOperatorsHandOver($0, of: token) || isEviction($0, of: token))
+        }
+        var ends = (evicts + facts.deletes[acquisition.latch, default: []]).filter {
+            hasSucceeded($0) && history[$0].invoked > arrival(held)
         }
         ends += acquisition.attempts.filter {
             history[$0].acquireAnswer != nil && history[$0].shownHead == nil && includes($0, held)
@@ -141,9 +144,7 @@ extension LeaseScans {
             ends.append(sight)
             break
         }
-        // An eviction that names the token succeeds only if the holder has not given it up.
-        return ends.filter { arrival($0) < givenUp || isEviction($0, of: token) }
-            .min { arrival($0) < arrival($1) }
+        return (proofs + ends.filter { arrival($0) < givenUp }).min { arrival($0) < arrival($1) }
     }
 
     private func isEviction(_ position: Int, of token: UInt64) -> Bool {
