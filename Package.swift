@@ -228,7 +228,7 @@ let package = Package(
             swiftSettings: strict),
         .executableTarget(
             name: "latchworker", dependencies: ["LatchClient"],
-            path: "Tests/Tools/Workers/latchworker", swiftSettings: strict),
+            path: "Tests/System/workers/latchworker", swiftSettings: strict),
         .target(
             name: "FaultyDisk",
             dependencies: ["RaftCore", "RaftStorage", "CLatchSQLite"],

@@ -3,7 +3,7 @@
 // Foundation links all of ICU, and Yams and SwiftProtobuf import Foundation. Our programs format
 // nothing by locale. ICU finds its data under one symbol, and takes a package without items in its
 // place. The linker then leaves the real one in the archive. A toolchain with another version of
-// ICU looks for another symbol, so its programs are only larger: `Tests/Tools/Dist` notices that.
+// ICU looks for another symbol, so its programs are only larger: `Tests/System/release/dist` notices that.
 
 #include <stdint.h>
 

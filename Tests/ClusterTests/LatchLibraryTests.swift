@@ -24,7 +24,7 @@ private final class Shared<Value: Sendable>: Sendable {
     }
 }
 
-/// In the short form, the scenario `killed-leader` of Tests/Tools/Clients does the killing.
+/// In the short form, the scenario `killed-leader` of Tests/System/clients does the killing.
 private let nodeFaults: [Int32] = effort(short: [SIGSTOP], long: [SIGKILL, SIGSTOP])
 
 /// The Swift library with real nodes that are killed, stopped and operated.

@@ -5,7 +5,7 @@ import Testing
 @testable import GRPCEdge
 @testable import LatchService
 
-/// These need virtual time. Tests/Tools/Connect has the real clients.
+/// These need virtual time. Tests/System/clients/connect has the real clients.
 @Suite("Connect: time, memory and retry hints")
 struct ConnectTests {
     private static let hint: String = "\r\ntrailer-latchd-retry-after-ms: "

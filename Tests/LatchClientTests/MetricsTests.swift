@@ -5,7 +5,7 @@ import Testing
 
 @testable import LatchClient
 
-/// `Tests/Tools/Application` has the trait, and tests the way to swift-metrics.
+/// `Tests/System/clients/application` has the trait, and tests the way to swift-metrics.
 @Suite("The metrics of the client")
 struct MetricsTests {
     @Test("behind a blocked backend the counts stay exact, and the memory bounded")

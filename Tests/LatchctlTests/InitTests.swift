@@ -210,7 +210,7 @@ struct InitTests {
     }
 
     private static let script = Repository.root.appendingPathComponent(
-        "Tests/Tools/Service/root.sh")
+        "Tests/System/release/service/root.sh")
 
     @Test(
         "root's commands on an installed machine found no second cluster, and keep no files",

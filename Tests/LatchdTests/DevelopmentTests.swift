@@ -4,7 +4,7 @@ import Testing
 
 @testable import latchd
 
-/// `Tests/Tools/Testing` runs such nodes.
+/// `Tests/System/clients/testing` runs such nodes.
 @Suite("latchd --dev: the command line")
 struct DevelopmentTests {
     private func refusal(_ words: [String]) -> String {

@@ -1,7 +1,7 @@
 import HeapModule
 
 /// The rules of one lease and its members. Pure: time is an argument. ``SharedLease`` drives it,
-/// and the cores for Python and Go play the same histories (Tests/Tools/Clients/histories).
+/// and the cores for Python and Go play the same histories (Tests/System/clients/histories).
 ///
 /// Each input applies the passing of time first, so that a late answer undoes no loss. Only a
 /// renewal, missing losses, jeopardy and the deadline visit all members.

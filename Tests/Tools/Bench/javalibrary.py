@@ -23,7 +23,7 @@ WARM_UP = dict(zip(reversed(SHAPES), (5, 20, 5), strict=True))
 
 def build(folder: str) -> str:
     """Returns the class path."""
-    subprocess.run([ROOT / "Tests/Tools/Clients/java/build"], check=True)
+    subprocess.run([ROOT / "Tests/System/clients/java/build"], check=True)
     path = ":".join([folder, f"{ROOT}/.build-java/worker.jar", *(f"/usr/share/java/{jar}.jar" for jar in JARS)])
     subprocess.run(["javac", "-proc:none", "-cp", path, "-d", folder, os.path.join(HERE, "JavaLoad.java")], check=True)
     return path

@@ -217,9 +217,9 @@ def report(plan: Plan) -> bool:
 def measure(run: Run) -> None:
     kinds = set(run.kinds)
     if kinds & {"go", "unguarded"}:
-        subprocess.run([ROOT / "Tests/Tools/Clients/go/build", GO_WORKER], check=True)
+        subprocess.run([ROOT / "Tests/System/clients/go/build", GO_WORKER], check=True)
     if "java" in kinds:
-        subprocess.run([ROOT / "Tests/Tools/Clients/java/build"], check=True)
+        subprocess.run([ROOT / "Tests/System/clients/java/build"], check=True)
     python = python_with("newest", "latchd") if "python" in kinds else sys.executable
     plan = Plan(run.kinds, run.kills, os.path.abspath(run.bin), run.etcd_program if "etcd" in kinds else "",
                 run.lockload_binary if kinds & {"etcd", "zookeeper"} else "")

@@ -21,7 +21,7 @@ import mutants
 ROOT = pathlib.Path(mutants.ROOT)
 # The limit for one check. A mutant that makes it hang is killed.
 SECONDS = 600
-TOOLS = "Tests/Tools/Clients"
+TOOLS = "Tests/System/clients"
 HISTORIES = f'"$python" {TOOLS}/histories/judge.py'
 SCENARIOS = f'"$python" {TOOLS}/scenarios.py --main --bin "$bin"'
 SWIFT = '"$bin/latchdPackageTests.xctest" --testing-library swift-testing --filter'
@@ -35,7 +35,7 @@ CHECKS = {
         **{name: f'"$python" {TOOLS}/python/{name}.py "$bin" -f' for name in ("test_contract", "test_process")},
         "test_hosts": f'"$python" {TOOLS}/python/test_hosts.py "$bin" -f',
         "scenarios": SCENARIOS + "".join(
-            f' --runner "{way}=$python Tests/Tools/Workers/worker.py {way}"' for way in ("threads", "asyncio")),
+            f' --runner "{way}=$python Tests/System/workers/worker.py {way}"' for way in ("threads", "asyncio")),
     },
     "Clients/go": {
         "histories": f"{HISTORIES} --player go=.build-go/runner-player",
@@ -45,7 +45,7 @@ CHECKS = {
     "Clients/java": {
         "histories": f'{HISTORIES} --player "java=java -cp .build-java/worker.jar:/usr/share/java/gson.jar latchd.Player"',
         "Maven's tests": f'{TOOLS}/java/test "$bin"',
-        "scenarios": f"{SCENARIOS} --runner java=Tests/Tools/Workers/java-worker",
+        "scenarios": f"{SCENARIOS} --runner java=Tests/System/workers/java-worker",
     },
     "Sources/LatchClient": {
         "histories": f'{HISTORIES} --player "swift=$bin/latchbench play"',

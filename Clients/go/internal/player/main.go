@@ -1,5 +1,5 @@
 // Command player plays the shared histories with the rules of this module, which only a package
-// of the module may import. Tests/Tools/Clients/histories/README.md describes the protocol.
+// of the module may import. Tests/System/clients/histories/README.md describes the protocol.
 package main
 
 import (

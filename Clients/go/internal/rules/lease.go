@@ -2,7 +2,7 @@
 // no I/O, lock, goroutine, clock or randomness: time and dice are arguments.
 //
 // Each input applies the passing of time first, so that a late answer undoes no loss. The libraries
-// for Swift and Python have the same rules, and all play Tests/Tools/Clients/histories.
+// for Swift and Python have the same rules, and all play Tests/System/clients/histories.
 package rules
 
 import (

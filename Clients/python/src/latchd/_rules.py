@@ -1,7 +1,7 @@
 """The rules of one lease, its participants and their pauses. They have no I/O, and time is an argument.
 
 Each input applies the passing of time first, so that a late answer undoes no loss. The libraries for Swift and Go
-have the same rules, and all three play the histories in Tests/Tools/Clients/histories.
+have the same rules, and all three play the histories in Tests/System/clients/histories.
 """
 
 import heapq

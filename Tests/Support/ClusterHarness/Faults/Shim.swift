@@ -10,7 +10,7 @@ package struct Shim: Sendable {
     /// Compiles both parts. Returns nil without a C compiler, and if the kernel refuses `disk.c`.
     static func compile(in folder: URL, for binary: URL) async throws -> Shim? {
         let disk = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-            .appendingPathComponent("../../../Tools/Python/harness/disk.c")
+            .appendingPathComponent("../../../System/harness/disk.c")
         let script = """
             cc -pthread -o disk "$0" && ./disk none true &&
             printf %s "$1" | cc -O1 -shared -fPIC -o shim.so -x c - &&

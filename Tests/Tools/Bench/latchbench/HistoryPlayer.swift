@@ -2,7 +2,7 @@ import Foundation
 import LatchClient
 
 /// Plays the shared histories with the rules of the Swift library. It only translates:
-/// `Tools/Clients/histories/README.md` has the events and the states.
+/// `System/clients/histories/README.md` has the events and the states.
 struct HistoryPlayer {
     private typealias Instant = ContinuousClock.Instant
 

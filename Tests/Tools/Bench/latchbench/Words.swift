@@ -1,1 +1,1 @@
-../../Workers/latchworker/Words.swift
+../../../System/workers/latchworker/Words.swift

@@ -5,7 +5,7 @@ import java.util.Set;
 
 /**
  * When a lease is renewed, and when a late renewal gets a further try. The rules have no I/O, and time is an argument.
- * All libraries have them, and play the histories in Tests/Tools/Clients/histories.
+ * All libraries have them, and play the histories in Tests/System/clients/histories.
  */
 final class Race {
     /** A try beside an open one costs one, and each win earns one. A renewal with only one try restores all. */

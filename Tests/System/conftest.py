@@ -1,0 +1,99 @@
+"""The options, fixtures and reports of all system tests. pytest.ini explains the markers."""
+import contextlib
+import functools
+import os
+import random
+import signal
+import subprocess
+import sys
+
+import pytest
+from harness import IS_LONG, ROOT, Servers, calm_nodes
+from harness.network import Network, isolation
+
+SEED = int(os.environ.get("LATCH_SEED") or random.randrange(10**9))
+# The one test of a pytest that `run_isolated` has started.
+ISOLATED_TEST = os.environ.pop("LATCH_ISOLATED_TEST", None)
+
+
+@pytest.fixture(scope="session")
+def programs(pytestconfig):
+    """The folder of latchd and latchctl."""
+    return os.path.abspath(pytestconfig.option.bin)
+
+
+@pytest.fixture
+def nodes(programs):
+    """Three running nodes without TLS, for this test alone."""
+    with calm_nodes(programs, is_secure=False) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def stack():
+    """Ends what the test enters into it: `stack.enter_context(Latchd(programs, 5))`."""
+    with contextlib.ExitStack() as exits:
+        yield exits
+
+
+@pytest.fixture
+def network():
+    return Network()
+
+
+@pytest.fixture(scope="session")
+def seed():
+    return SEED
+
+
+def pytest_addoption(parser):
+    parser.addoption("--bin", default=f"{ROOT}/.build/debug", help="the folder of the programs under test")
+    parser.addoption("--full", action="store_true", help="also run the tests that are marked long or full")
+
+
+def pytest_configure(config):
+    # Both signals let the fixtures clean up. A handler also keeps children from inheriting an ignored SIGINT.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, interrupt)
+    # The user's own cluster and proxy are not under test.
+    for name in [name for name in os.environ if name.startswith("LATCHCTL_")]:
+        del os.environ[name]
+    for name in ("no_proxy", "NO_PROXY"):
+        os.environ[name] = f"127.0.0.1,localhost,{os.environ.get(name, '')}".rstrip(",")
+    if ISOLATED_TEST:
+        config.args = [ISOLATED_TEST]
+
+
+def interrupt(*_):
+    # make repeats a SIGTERM, which would end the clean-up.
+    signal.signal(signal.SIGTERM, lambda *_: None)
+    raise KeyboardInterrupt
+
+
+def pytest_collection_modifyitems(config, items):
+    too_long = () if config.option.full else ("full",) if IS_LONG else ("full", "long")
+    left_out = [item for item in items if any(map(item.get_closest_marker, too_long))]
+    config.hook.pytest_deselected(items=left_out)
+    items[:] = [item for item in items if item not in left_out]
+    for item in items:
+        if not ISOLATED_TEST and (item.get_closest_marker("isolated") or "network" in item.fixturenames):
+            item.setup, item.runtest = lambda: None, functools.partial(run_isolated, item)
+
+
+def run_isolated(item):
+    """Runs the test, with all its fixtures, in a pytest of its own."""
+    call = item.config.invocation_params
+    environment = dict(os.environ, LATCH_ISOLATED_TEST=f"{item.config.rootpath}/{item.nodeid}", LATCH_SEED=str(SEED))
+    if status := subprocess.call([*isolation(), sys.executable, "-m", "pytest", *call.args, "-s", "--verbosity=-2"],
+                                 cwd=call.dir, env=environment):
+        pytest.fail(f"the isolated test ended with status {status}", pytrace=False)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    report = yield
+    if report.failed:
+        report.sections += [(f"the nodes in {cluster.folder}", cluster.last_lines()) for cluster in Servers.running]
+        if "seed" in item.fixturenames:
+            report.sections.append(("to repeat the choices", f"LATCH_SEED={SEED}"))
+    return report

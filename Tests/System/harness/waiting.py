@@ -1,0 +1,45 @@
+"""The one way to wait, and the one way to fail."""
+import os
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+# Debug builds on a busy machine are slow. No step depends on this time.
+PATIENCE = 60
+# `make verify` sets it.
+IS_LONG = "LATCH_LONG" in os.environ
+
+Value = TypeVar("Value")
+
+
+class Failure(SystemExit, Exception):
+    """A step could not be made, or it found a fault. If nobody catches it, the program ends with one line."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(what)
+        self.code = f"FAILED: {what}"
+
+
+class NoAnswer(Failure):
+    """A server does not answer. For `until` that means: not yet."""
+
+
+def expect(what: str, is_so: object) -> None:
+    __tracebackhide__ = True
+    if not is_so:
+        raise Failure(what)
+
+
+def until(what: str, seconds: float, check: Callable[[], Value | None]) -> Value:
+    """Calls `check` until its result is true, and returns it."""
+    end, pause = time.monotonic() + seconds, 0.01
+    while True:
+        cause = ""
+        try:
+            if found := check():
+                return found
+        except NoAnswer as silence:
+            cause = f": {silence}"
+        expect(f"{what} did not come within {seconds} s{cause}", time.monotonic() <= end)
+        time.sleep(pause)
+        pause = min(1.1 * pause, 0.05)

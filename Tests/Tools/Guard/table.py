@@ -1,1 +1,0 @@
-../Greens/table.py

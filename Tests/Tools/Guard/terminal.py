@@ -1,1 +1,0 @@
-../Terminal/terminal.py
