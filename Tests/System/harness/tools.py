@@ -1,6 +1,12 @@
 """Installs and builds what a test needs, once. Call these from a fixture, never at import."""
+import fcntl
 import functools
+import getpass
+import os
+import shutil
 import subprocess
+import tempfile
+from pathlib import Path
 
 from .servers import ROOT
 
@@ -34,3 +40,29 @@ def java_worker() -> str:
     install("java")
     subprocess.run([SYSTEM / "clients" / "java" / "build"], check=True)
     return f"{ROOT}/.build-java/worker.jar"
+
+
+@functools.cache
+def etcd_tools() -> None:
+    """Puts etcd and etcdctl at the end of PATH. They are only unpacked, because an installed etcd starts a service."""
+    folder = ROOT / ".build" / "etcd"
+    folder.mkdir(parents=True, exist_ok=True)
+    os.environ["PATH"] += f":{folder}/usr/bin"
+    with open(folder / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if shutil.which("etcd") and shutil.which("etcdctl"):
+            return
+        with tempfile.TemporaryDirectory(dir=folder) as work:
+            download = ["download", "-qq", "etcd-server", "etcd-client"]
+            if subprocess.call(["apt-get", *download], cwd=work, stderr=subprocess.DEVNULL):
+                # The machine's lists of packages are missing or old, and only root may renew them.
+                os.makedirs(f"{work}/lists/partial")
+                apt = ["apt-get", "-o", f"Dir::State::lists={work}/lists", "-o", f"Dir::Cache={work}",
+                       "-o", f"APT::Sandbox::User={getpass.getuser()}"]
+                subprocess.run([*apt, "update", "-qq"], check=True)
+                subprocess.run([*apt, *download], cwd=work, check=True)
+            for package in list(Path(work).glob("*.deb")):
+                subprocess.run(["dpkg", "-x", package, work], check=True)
+            # An interrupted run leaves no half of a program.
+            shutil.rmtree(folder / "usr", ignore_errors=True)
+            os.rename(f"{work}/usr", folder / "usr")
