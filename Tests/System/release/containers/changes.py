@@ -1,8 +1,9 @@
 """What an operator does in a day. Each change returns whether it was made; otherwise it was refused."""
 import shutil
 
-from day import PATIENCE, is_ready, nodes, rule
 from harness import expect
+
+from .day import PATIENCE, is_ready, nodes, rule
 
 # A mistake in rendered files that stopped a pod, and was taken back.
 HALTED = "halted"

@@ -12,8 +12,9 @@ import ssl
 import subprocess
 import sys
 
-from engine import ROOT, run
 from harness import expect, until
+
+from .engine import ROOT, run
 
 PROGRAMS = os.environ.get("KUBERNETES_BIN", f"{ROOT}/.build-kubernetes/bin")
 CONTROLLERS = ("statefulset,job,garbagecollector,serviceaccount,root-ca-cert-publisher,persistentvolume-binder,"

@@ -12,9 +12,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from engine import docker
 from harness import expect
-from kubelet import Kubelet
+
+from .engine import docker
+from .kubelet import Kubelet
 
 PATIENCE = 300
 # In seconds. The longest start outlasts the holder's TTL, which is the default of 10 s.
@@ -51,7 +52,7 @@ class Day:
         # The revisions and values that a rollback can return to.
         self.history = []
         # The folders of keys that must work, and of those that must not.
-        self.granted, self.dropped, self.denials = set(), set(), 0
+        self.granted, self.dropped = set(), set()
         self.hosts = [f"{pod}.latchd-nodes.{self.namespace}.svc" for pod in nodes(5)]
         desk = docker("run", "--detach", *self.kubelet.joining, f"--volume={self.folder}:/desk",
                       "--user=0", "--no-healthcheck", "--entrypoint=sleep", images["new"], "infinity")
@@ -258,7 +259,6 @@ class Day:
         if ("TLS with the certificate" if key.startswith("stolen/") else "may not hold") not in done.stderr:
             self.note(f"{key} got no answer: {done.stderr}")
             return False
-        self.denials += 1
         return True
 
     def check(self):

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from harness import until
 
-ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", "..", ".."))
 DOCKERFILE = Path(ROOT, "Dockerfile").read_text()
 HELPERS = "/usr/lib/podman"
 # A bridge takes the lowest MAC address of its ports, unless it has one of its own. Debian 12's netavark gives it none.

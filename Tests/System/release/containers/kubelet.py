@@ -11,10 +11,11 @@ import threading
 import time
 from signal import SIGKILL, SIGTERM
 
-from control_plane import key_of
-from engine import docker
 from harness import get
-from volumes import Missing, Volumes
+
+from .control_plane import key_of
+from .engine import docker
+from .volumes import Missing, Volumes
 
 NETWORK = "latchd-chart"
 TICK, REFRESH = 0.25, 3

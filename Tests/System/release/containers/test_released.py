@@ -1,16 +1,15 @@
-#!/usr/bin/python3
-"""The Helm chart still takes the values of each release, and has their defaults. It needs Debian's python3-yaml, and no Helm.
+"""The Helm chart still takes the values of each release, and has their defaults. It needs no Helm.
 
 A new key is not required, because `helm upgrade --reuse-values` brings none.
 """
 import json
-import unittest
-from pathlib import Path
 
+import pytest
 import yaml
+from harness import RELEASES, ROOT
 
-ROOT = Path(__file__).resolve().parents[3]
-RELEASES = sorted(ROOT.glob("Tests/Support/Fixtures/*/chart"))
+# 0.4 has the first chart.
+RELEASED = {commit: ROOT / "Tests/Support/Fixtures" / commit / "chart" for commit in RELEASES[3:]}
 CHART = ROOT / "Config/helm/latchd"
 
 
@@ -50,25 +49,22 @@ def breaks(old, new, edit=("", "")):
     return found
 
 
-class ReleasedValues(unittest.TestCase):
-    def test_the_chart_keeps_the_released_values(self):
-        for release in RELEASES:
-            self.assertEqual(breaks(release, CHART), [])
-
-    def test_the_chart_has_a_copy_of_the_alerts(self):
-        self.assertEqual([file for file in CHART.rglob("*") if file.is_symlink()], [])
-        self.assertEqual((CHART / "files/alerts.yaml").read_text(), (ROOT / "Config/monitoring/alerts.yaml").read_text())
-
-    def test_only_a_change_is_a_break(self):
-        for *edit, is_break in [
-            ("keep: 14", "keep: 7", True), ("stoppedPods:", "stopped:", True), ('"raft"', '"timing"', True),
-            ("[3, 5, 7]", "[3, 5]", True), ('"minimum": 1', '"minimum": 2', True), ('["size"', '["more", "size"', True),
-            ("[3, 5, 7]", "[1, 3, 5, 7]", False), ('"global"', '"more": {}, "global"', False),
-            ("keep: 14", "keep: 14\n  more: 1", False),
-        ]:
-            with self.subTest(edit):
-                self.assertEqual(bool(breaks(RELEASES[0], RELEASES[0], edit)), is_break)
+@pytest.mark.parametrize("commit", RELEASED)
+def test_the_chart_keeps_the_released_values(commit):
+    assert breaks(RELEASED[commit], CHART) == []
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_the_chart_has_a_copy_of_the_alerts():
+    assert [file for file in CHART.rglob("*") if file.is_symlink()] == []
+    assert (CHART / "files/alerts.yaml").read_text() == (ROOT / "Config/monitoring/alerts.yaml").read_text()
+
+
+@pytest.mark.parametrize(("old", "new", "is_break"), [
+    ("keep: 14", "keep: 7", True), ("stoppedPods:", "stopped:", True), ('"raft"', '"timing"', True),
+    ("[3, 5, 7]", "[3, 5]", True), ('"minimum": 1', '"minimum": 2', True), ('["size"', '["more", "size"', True),
+    ("[3, 5, 7]", "[1, 3, 5, 7]", False), ('"global"', '"more": {}, "global"', False),
+    ("keep: 14", "keep: 14\n  more: 1", False),
+])
+def test_only_a_change_is_a_break(old, new, is_break):
+    first, *_ = RELEASED.values()
+    assert bool(breaks(first, first, (old, new))) == is_break

@@ -21,7 +21,7 @@ for program in latchd latchctl; do
     touch "/usr/bin/$program"
     mount --bind "$1/$program" "/usr/bin/$program"
 done
-install "$(dirname "$0")/../../../Packaging/latchd-bootstrap" /usr/sbin
+install "$(dirname "$0")/../../../../Packaging/latchd-bootstrap" /usr/sbin
 install -d -m 700 -o latchd -g latchd /var/lib/latchd
 install /dev/stdin /usr/bin/systemctl <<'SCRIPT'
 #!/bin/sh

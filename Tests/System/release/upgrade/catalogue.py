@@ -1,13 +1,17 @@
 """Finds the examples and README programs of a release in the history, and builds them with the libraries of this tree."""
 import dataclasses
+import fnmatch
+import io
 import json
 import re
 import shutil
 import subprocess
+import sys
+import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
-from harness import ROOT, expect
+from harness import ROOT, expect, tools
 
 WORK = Path(__file__).resolve().with_name("work")
 GO = ROOT / "Clients" / "go" / "debian-go"
@@ -15,7 +19,8 @@ PAGES = ("README.md", "Docs/Languages.md", "Clients/*/README.md", "Sources/Latch
 GO_TEST = 'package report\nimport ("context"; "testing"; "example.com/latchd/latchdtest")\n'
 JARS = ":".join([f"{ROOT}/.build-java/classes", *(f"/usr/share/java/{name}.jar" for name in (
     "gson", "junit-jupiter-api", "junit-jupiter-engine", "junit-platform-commons", "junit-platform-console",
-    "junit-platform-engine", "junit-platform-launcher", "apiguardian-api", "opentest4j", "picocli"))])
+    "junit-platform-engine", "junit-platform-launcher", "apiguardian-api", "opentest4j", "picocli",
+    "spring3-beans", "spring3-context"))])
 
 
 @dataclasses.dataclass
@@ -40,15 +45,25 @@ def run(*command, folder):
     expect(f"the program in {folder} builds:\n{done.stdout}{done.stderr}", done.returncode == 0)
 
 
+def archive(commit, *paths):
+    done = subprocess.run(["git", "archive", commit, *paths], cwd=ROOT, capture_output=True, check=False)
+    expect(f"this clone has commit {commit}. In a shallow clone: git fetch --unshallow", done.returncode == 0)
+    return done.stdout
+
+
+def texts(commit, *paths):
+    with tarfile.open(fileobj=io.BytesIO(archive(commit, *paths))) as tar:
+        return {file.name: tar.extractfile(file).read().decode(errors="replace") for file in tar if file.isfile()}
+
+
 def unpack(commit, tree, *paths):
-    archive = subprocess.run(["git", "archive", commit, *paths], cwd=ROOT, capture_output=True, check=False)
-    expect(f"this clone has commit {commit}. In a shallow clone: git fetch --unshallow", archive.returncode == 0)
     tree.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
+    subprocess.run(["tar", "-x", "-C", tree], input=archive(commit, *paths), check=True)
 
 
 def build_java(folder):
-    run(ROOT / "Tests/System/clients/java/build", folder=folder)
+    tools.java_worker()
+    tools.install("spring")
     run("javac", "-proc:none", "-cp", JARS, *folder.glob("*.java"), folder=folder)
 
 
@@ -73,93 +88,104 @@ def build_go_example(folder, has_library):
     run("sh", "-c", 'PATH="$PWD:$PATH" ./run --build', folder=folder)
 
 
+def framed(file, lines):
+    return (WORK / f"{file}.in").read_text().replace("// The program.", lines)
+
+
 def with_tls(*command):
     return ["sh", "-c", 'exec "$@" --name old --tls "$LATCHCTL_TLS"', "sh", *command]
 
 
 class Release:
-    """`python` has the package of this tree, and `products` is the folder of its latchctl."""
+    """`products` is the folder of today's latchctl. Only `write` and the builds change the disk."""
 
-    def __init__(self, commit, python, products):
-        self.commit, self.python, self.products = commit, python, products
+    def __init__(self, commit, products):
+        self.commit, self.products = commit, products
         self.folder = ROOT / ".build" / "old-programs" / commit
-        self.tree = self.folder / "tree"
+        self.texts, self.sources = texts(commit, ".", ":!Tests"), {}
+
+    def write(self):
         shutil.rmtree(self.folder, ignore_errors=True)
-        unpack(commit, self.tree, ".", ":!Tests")
         # The examples find today's libraries beside their folder. That of 0.1 for Go makes stubs from its own .proto files.
-        self.examples = (self.tree / "Examples").rename(self.folder / "Examples")
+        unpack(self.commit, self.folder, "Examples", "Sources")
         (self.folder / "Clients").symlink_to(ROOT / "Clients")
-        (self.folder / "Sources").symlink_to(self.tree / "Sources")
+        for file, text in self.sources.items():
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(text)
 
     def programs(self):
         yield from self.example_programs()
-        for page in (page for pattern in PAGES for page in sorted(self.tree.glob(pattern))):
-            text = page.read_text()
-            for block in re.finditer(r"(?ms)^```(python|go|java|swift|sh|crontab)\n(.*?)^```", text):
-                line = text.count("\n", 0, block.start(2)) + 1
-                read = getattr(self, f"in_{block[1]}", self.in_shell)
-                yield from read(f"{self.commit}:{page.relative_to(self.tree)}:{line}", block[2])
+        for page in (page for pattern in PAGES for page in fnmatch.filter(self.texts, pattern)):
+            for block in re.finditer(r"(?ms)^```(python|go|java|swift|sh|crontab)\n(.*?)^```", self.texts[page]):
+                line = self.texts[page].count("\n", 0, block.start(2)) + 1
+                yield from getattr(self, f"in_{block[1]}", self.in_shell)(f"{self.commit}:{page}:{line}", block[2])
 
     def save(self, name, file, text):
         folder = self.folder / re.sub(r"\W", "-", name)
-        folder.mkdir()
-        (folder / file).write_text(text)
+        self.sources[folder / file] = text
         return folder
 
     def example_programs(self):
         def example(file, language, *more, **named):
-            return Program(f"{self.commit}:Examples/{file}", language, (self.examples / file).read_text(), *more, **named)
+            return Program(f"{self.commit}:Examples/{file}", language, self.texts[f"Examples/{file}"], *more, **named)
 
-        folder, has_library = self.examples, (self.tree / "Clients").exists()
-        found = {one.name for one in folder.iterdir() if one.is_dir()}
+        folder, has_library = self.folder / "Examples", bool(fnmatch.filter(self.texts, "Clients/*"))
+        found = {file.split("/")[1] for file in fnmatch.filter(self.texts, "Examples/*/*")}
         expect(f"all examples are known here: {found}", found <= {"cron", "fencing", "go", "node", "python", "swift-service"})
         if "node" in found:
             yield example("node/worker.mjs", "node", "service", with_tls("node", folder / "node/worker.mjs"),
                           "node-worker", has_library=False)
-        yield example("python/worker.py", "python", "service", with_tls(self.python, folder / "python/worker.py"),
+        yield example("python/worker.py", "python", "service", with_tls(sys.executable, folder / "python/worker.py"),
                       "python-worker", has_library=has_library)
         yield example("go/worker.go", "go", "service", with_tls(folder / "go/worker"), "go-worker",
                       lambda: build_go_example(folder / "go", has_library), has_library=has_library)
         yield example("cron/nightly-report", "shell", "job", [
             "env", "NIGHTLY_STATE=.", f"NIGHTLY_COMMAND={WORK}/report", folder / "cron/nightly-report"], "nightly-report")
-        for file in sorted(folder.glob("fencing/*.py")):
+        for file in map(self.folder.joinpath, fnmatch.filter(self.texts, "Examples/fencing/*.py")):
             if file.name != "stores.py":
                 store = ["--store", "sqlite:shop.db"] if file.name == "race.py" else []
-                yield example(f"fencing/{file.name}", "python", "check", [self.python, file, *store])
-        worker = "swift-service/Sources/worker/Worker.swift"
-        yield from self.in_swift(f"{self.commit}:Examples/{worker}", (folder / worker).read_text())
+                yield example(f"fencing/{file.name}", "python", "check", [sys.executable, file, *store])
+        worker = "Examples/swift-service/Sources/worker/Worker.swift"
+        yield from self.in_swift(f"{self.commit}:{worker}", self.texts[worker])
         if has_library:
             file = "Clients/go/example_test.go"
-            yield from self.in_go(f"{self.commit}:{file}", (self.tree / file).read_text())
+            yield from self.in_go(f"{self.commit}:{file}", self.texts[file])
 
     def in_python(self, name, text):
         file = self.save(name, "program.py", text) / "program.py"
         if "def test_" in text:
-            yield Program(name, "python", text, "check", [self.python, "-m", "pytest", "--quiet", file])
+            yield Program(name, "python", text, "check", [sys.executable, "-m", "pytest", "--quiet", file])
             return
         call, latch = re.search(r'client\.(\w+)\("(.+?)"', text).groups()
         kind = "service" if call == "elect" else "moment" if "print(" in text else "job"
-        yield Program(name, "python", text, kind, [self.python, WORK / "work.py", file], latch)
+        yield Program(name, "python", text, kind, [sys.executable, WORK / "work.py", file], latch)
 
     def in_go(self, name, text):
         if text.startswith("package main"):
             folder, kind, verb = self.save(name, "main.go", text), "moment", ["build"]
+        elif text.startswith("err :="):
+            folder, kind, verb = self.save(name, "main.go", framed("main.go", text)), "job", ["build"]
         else:
             whole = text if text.startswith("package") else GO_TEST + text
             folder, kind, verb = self.save(name, "program_test.go", whole), "check", ["test", "-c"]
-        yield Program(name, "go", text, kind, [folder / "program"], re.search(r'Acquire\(.*?"(.+?)"', text)[1],
+        yield Program(name, "go", text, kind, [folder / "program"], re.search(r'(?:Acquire|WithLatch)\(.*?"(.+?)"', text)[1],
                       lambda: run(GO, *verb, "-o", "program", ".", folder=folder))
 
     def in_java(self, name, text):
         whole = re.search(r"(?m)^(?:public )?class (\w+)", text)
         main = whole[1] if whole else "Main"
-        source = text if whole else (WORK / "Main.java.in").read_text().replace("// The program.", text)
+        source = text if whole else framed("Main.java", text)
         folder = self.save(name, f"{main}.java", source)
         words = [main]
         if "@Test" in text:
             # It tests the program before it.
-            shutil.copy(next(self.folder.glob(f"*/{main.removesuffix('Test')}.java")), folder)
+            tested = next(file for file in self.sources if file.stem == main.removesuffix("Test"))
+            self.save(name, tested.name, self.sources[tested])
             words = ["org.junit.platform.console.ConsoleLauncher", "--fail-if-no-tests", "--select-class", main]
+        elif "@Component" in text:
+            # Spring would make these calls.
+            self.save(name, "Main.java", framed("Main.java", f"var bean = new {main}(); bean.send(); bean.destroy();"))
+            words = ["Main"]
         yield Program(name, "java", text, "moment" if "writing with token" in text else "check",
                       ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}:{JARS}", *words], "report",
                       lambda: build_java(folder))

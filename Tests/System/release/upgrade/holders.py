@@ -6,7 +6,9 @@ import threading
 import time
 from pathlib import Path
 
-from mixed_cluster import KINDS, PATIENCE, expect, until
+from harness import expect, until
+
+from .mixed_cluster import KINDS, PATIENCE
 
 
 def other(kind):

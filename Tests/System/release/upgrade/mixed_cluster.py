@@ -2,9 +2,8 @@
 import json
 import os
 import subprocess
-import sys
 
-from harness import Latchd, expect, until
+from harness import Failure, Latchd, expect, until
 
 KINDS = ("old", "new")
 # Debug builds on a busy machine are slow. No step depends on this time.
@@ -23,6 +22,10 @@ class MixedCluster(Latchd):
     def start(self, n, *flags):
         self.programs = self.folders[self.kinds[n]]
         super().start(n, *flags)
+
+    def output(self, n):
+        # The frames of a trap would push its message out.
+        return "".join(line for line in super().output(n).splitlines(keepends=True) if "<unavailable>" not in line)
 
     def command(self, kind, verb, *words):
         return [f"{self.folders[kind]}/latchctl", verb, "--endpoints", self.endpoints, "--timeout", "30s", *words]
@@ -71,7 +74,7 @@ class MixedCluster(Latchd):
             if self.kinds[leader] == kind:
                 return leader
             self.install(self.kinds[leader], leader)
-        sys.exit(f"FAILED: no {kind} node becomes the leader")
+        raise Failure(f"no {kind} node becomes the leader")
 
     def agree(self):
         """Waits until all nodes are at one index, and compares their digests there. Returns their status."""

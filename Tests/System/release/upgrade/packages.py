@@ -4,37 +4,32 @@ import itertools
 import os
 import subprocess
 
-from harness import ROOT
+from harness import ROOT, expect, until
 from harness.team import Runner
-from mixed_cluster import PATIENCE, expect, until
+from harness.tools import SYSTEM, go_worker
+
+from .catalogue import unpack
+from .mixed_cluster import PATIENCE
 
 # 0.1 has no packages, so those of 0.2 meet its nodes.
 PACKAGES_OF = {"f88f290": "25dce99e"}
 TTL_MS = 10_000
 
 
-def released_tree(commit):
-    """Unpacks the packages and their runners from the history."""
+def build_runners(commit, python):
+    """Installs and compiles the packages. Returns the last arguments of each `Package`, by its kind and language."""
     commit = PACKAGES_OF.get(commit[:7], commit)
     tree = ROOT / f".build-{commit}" / "packages"
-    tree.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.check_output(["git", "archive", commit, "Clients", "Tests/Tools"], cwd=ROOT)
-    subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
-    return tree
-
-
-def build_runners(commit):
-    """Installs and compiles the packages. Returns the last arguments of each `Package`, by its kind and language."""
-    commands = {}
-    for kind, tree in (("old", released_tree(commit)), ("new", ROOT)):
-        tools, go = tree / "Tests" / "Tools", tree / ".build" / "upgrade-go-runner"
-        python = subprocess.check_output([tools / "Python" / "environment", "upgrade", "latchd"], text=True).strip()
-        subprocess.run([tools / "Clients" / "go" / "build", go], check=True)
-        has_old_words = not (tools / "Workers").exists()
-        commands[kind, "go"] = [go], has_old_words
-        script = "Clients/python/runner.py" if has_old_words else "Workers/worker.py"
-        for way in ("threads", "asyncio"):
-            commands[kind, way] = [python, tools / script, way], has_old_words
+    unpack(commit, tree, "Clients", "Tests/Tools")
+    tools, go = tree / "Tests/Tools", tree / ".build/upgrade-go-runner"
+    old_python = subprocess.check_output([tools / "Python/environment", "upgrade", "latchd"], text=True).strip()
+    subprocess.run([tools / "Clients/go/build", go], check=True)
+    has_old_words = not (tools / "Workers").exists()
+    script = "Clients/python/runner.py" if has_old_words else "Workers/worker.py"
+    commands = {("old", "go"): ([go], has_old_words), ("new", "go"): ([go_worker()], False)}
+    for way in ("threads", "asyncio"):
+        commands["old", way] = [old_python, tools / script, way], has_old_words
+        commands["new", way] = [python, SYSTEM / "workers/worker.py", way], False
     return commands
 
 
@@ -42,11 +37,9 @@ class Package(Runner):
     """One process with one client, from the first step to the last. Tests/System/workers/README.md has its commands."""
 
     def __init__(self, cluster, name, command, has_old_words):
-        # PYTHONPATH could put one package in the place of the other.
-        environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
         # The runners of 0.2 and 0.3 have other words for `take` and `cancel`, and write events.
         self.has_old_words = has_old_words
-        super().__init__(name, command, environment | {"LATCHCTL_ENDPOINTS": cluster.endpoints})
+        super().__init__(name, command, os.environ | {"LATCHCTL_ENDPOINTS": cluster.endpoints})
         cluster.clients[name] = self.process
         self.numbers = itertools.count(1)
 

@@ -1,15 +1,12 @@
-#!/usr/bin/env python3
-"""Checks the files of a release: what they need, their licences, and the links of their manual.
-
-    files.py DIST UNPACKED-ARCHIVE
-"""
-import pathlib
+"""Checks the files of a release: what they need, their licences, and the links of their manual."""
 import re
 import subprocess
 import sys
-import tempfile
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+import pytest
+from harness import ROOT
+
+pytestmark = pytest.mark.full
 UBUNTU_22_04 = {"libc6": "2.35", "libgcc-s1": "12", "libstdc++6": "12", "libnghttp2-14": "1.43.0",
                 "libsqlite3-0": "3.37.2", "libssl3": "3.0.2", "zlib1g": "1:1.2.11"}
 
@@ -22,15 +19,21 @@ def at_least(version, wanted):
     return subprocess.run(["dpkg", "--compare-versions", version, "ge", wanted], check=False).returncode == 0
 
 
-def static():
-    """the archive's programs need no library, and get a random address"""
+@pytest.fixture
+def package(dist, work):
+    """It is extracted into `work`."""
+    file, = dist.glob("*.deb")
+    run("dpkg-deb", "--extract", file, work)
+    return file
+
+
+def test_the_programs_need_no_library_and_get_a_random_address(archive):
     for name in ("latchd", "latchctl"):
         headers = run("readelf", "--program-headers", "--dynamic", archive / "bin" / name)
         assert not re.search("INTERP|NEEDED|RWE", headers) and "PIE" in headers, headers
 
 
-def dependencies():
-    """the package accepts the libraries of Ubuntu 22.04, and demands a libnghttp2 with all its calls"""
+def test_the_package_suits_ubuntu_22_04_and_demands_all_calls_of_libnghttp2(package, work):
     demands = dict(re.findall(r"((?:lib|zlib)[^ ,]+)(?: \(>= ([^)]+)\))?", run("dpkg-deb", "--field", package, "Depends")))
     for name, version in demands.items():
         assert at_least(UBUNTU_22_04[name], version or "0"), f"{name} {version}"
@@ -41,8 +44,7 @@ def dependencies():
         assert at_least(demands["libnghttp2-14"], since[call]), call
 
 
-def links():
-    """the links of the manual work in the package and in the archive"""
+def test_the_links_of_the_manual_work(archive, package, work):
     for top in (work / "usr/share/doc/latchd", archive / "share/doc/latchd"):
         for source in (ROOT / "README.md", *ROOT.glob("Docs/*.md"), *ROOT.glob("Docs/Reference/*.md")):
             page = top / source.relative_to(ROOT)
@@ -50,14 +52,12 @@ def links():
                 assert (page.parent / link).exists(), f"{page}: {link}"
 
 
-def image():
-    """the archive has all that its Dockerfile copies"""
+def test_the_archive_has_all_that_its_dockerfile_copies(archive):
     sources = re.findall(r"(?m)^COPY (\S+)", (archive / "share/latchd/Dockerfile").read_text())
     assert "bin" in sources and all((archive / source).exists() for source in sources), sources
 
 
-def licences():
-    """the archive has the licences of the system's libraries, and one that is not listed is refused"""
+def test_each_linked_library_needs_its_licence(archive, work):
     text = (archive / "share/doc/latchd/copyright").read_text()
     for source in ("glibc", "gcc", "openssl", "nghttp2", "sqlite3", "zlib"):
         assert f"source package {source}" in text, source
@@ -68,21 +68,8 @@ def licences():
     assert refusal.returncode and "does not list `libzstd`" in refusal.stderr, refusal.stderr
 
 
-def objects():
-    """a user can link the programs again"""
-    folder = work / "objects"
-    folder.mkdir()
-    run("tar", "-C", folder, "--strip-components=1", "-xf", *dist.glob("*-objects-*"))
+def test_a_user_can_link_the_programs_again(dist, archive, work):
+    run("tar", "-C", work, "--strip-components=1", "-xf", *dist.glob("*-objects-*"))
     for name in ("latchd", "latchctl"):
-        run("ld.lld", f"@{name}.link", cwd=folder)
-        assert run(folder / name, "--help") == run(archive / "bin" / name, "--help")
-
-
-dist, archive = map(pathlib.Path, sys.argv[1:])
-package, = dist.glob("*.deb")
-with tempfile.TemporaryDirectory() as temporary:
-    work = pathlib.Path(temporary)
-    run("dpkg-deb", "--extract", package, work)
-    for check in (static, dependencies, links, image, licences, objects):
-        check()
-        print("ok ", check.__doc__, flush=True)
+        run("ld.lld", f"@{name}.link", cwd=work)
+        assert run(work / name, "--help") == run(archive / "bin" / name, "--help")

@@ -1,10 +1,4 @@
-#!/usr/bin/env python3
-"""Runs the static programs in an empty root file system, and then with settings like those of other distributions.
-
-    empty.py FOLDER
-
-It needs root. All runs in namespaces of its own, with loopback only.
-"""
+"""Runs the static programs in an empty root file system, and then with settings like those of other distributions."""
 import contextlib
 import json
 import os
@@ -13,13 +7,13 @@ import select
 import shutil
 import signal
 import socket
-import stat
 import struct
 import subprocess
-import sys
-import tempfile
 import threading
 
+import pytest
+
+pytestmark = [pytest.mark.full, pytest.mark.isolated]
 USER = 54321
 PROVIDERS = "config_diagnostics = 1\nopenssl_conf = init\n[init]\nproviders = providers\n"
 # Each system has an nsswitch.conf and an openssl.cnf.
@@ -60,6 +54,16 @@ members:
 """
 
 
+@pytest.fixture(autouse=True)
+def root(archive, tmp_path, monkeypatch):
+    """The working directory becomes the root file system of the programs."""
+    os.umask(0o022)
+    subprocess.run(["sh", "-ec", """ip link set lo up; mount -t tmpfs -o mode=755 none "$0"; cd "$0"
+        mkdir proc dev lib; mkdir -m 1777 tmp; mount -t proc none proc; mknod -m 666 dev/null c 1 3""", tmp_path], check=True)
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(archive / "bin", "bin")
+
+
 def serve_names(server):
     """Is a DNS server that knows one name."""
     while True:
@@ -73,7 +77,7 @@ def serve_names(server):
 
 
 def write(path, text):
-    file = root / path
+    file = pathlib.Path(path)
     file.parent.mkdir(parents=True, exist_ok=True)
     file.unlink(missing_ok=True)
     if text is not None:
@@ -82,7 +86,7 @@ def write(path, text):
 
 def start(command, **variables):
     return subprocess.Popen(
-        [shutil.which("unshare"), f"--root={root}", "--wd=/tmp", f"--setuid={USER}", f"--setgid={USER}", *command.split()],
+        [shutil.which("unshare"), "--root=.", "--wd=/tmp", f"--setuid={USER}", f"--setgid={USER}", *command.split()],
         env={"PATH": "/bin", "LANG": "ja_JP.eucJP", **variables}, text=True,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
@@ -110,7 +114,7 @@ def lock(options="", **variables):
                **variables) == run("latchd --version")
 
 
-def without_files():
+def test_run_and_its_guard_need_neither_etc_nor_a_user_name():
     with node("--dev"):
         lock()
         lock("--endpoints localhost:7401")
@@ -128,24 +132,34 @@ def configure(names, openssl):
         write(f"{folder}/openssl.cnf", openssl)
 
 
-def add_modules():
+@pytest.fixture
+def host():
+    """It has names and users, and modules that end an ordinary static program."""
     def build(source, target, *options):
-        subprocess.run(["clang", "-xc", "-", "-o", root / target, *options], input=source.encode(),
+        subprocess.run(["clang", "-xc", "-", "-o", target, *options], input=source.encode(),
                        capture_output=True, check=True)
 
+    dns = socket.socket(type=socket.SOCK_DGRAM)
+    dns.bind(("127.0.0.53", 53))
+    threading.Thread(target=serve_names, args=[dns], daemon=True).start()
+    write("etc/resolv.conf", "nameserver 127.0.0.53\nsearch lan.test\n")
+    write("etc/hosts", "127.0.0.7 in-hosts\n")
+    write("etc/passwd", "report:x:1000:1000::/:/bin/sh\n")
     build(MODULE, "lib/module.so", "-shared", "-fPIC", "-nostdlib")
     for name in ("sss", "systemd", "myhostname", "resolve", "mdns4_minimal", "compat", "files", "dns"):
-        (root / f"lib/libnss_{name}.so.2").symlink_to("module.so")
+        os.symlink("module.so", f"lib/libnss_{name}.so.2")
     build(ORDINARY_PROGRAM, "bin/ordinary", "-static", "-lcrypto")
     configure(*SYSTEMS["RHEL with FIPS"])
     for command in ("ordinary", "ordinary in-dns"):
         assert start(command).wait(60) in (-signal.SIGILL, -signal.SIGTRAP), command
 
 
-def secure_node():
-    shutil.rmtree(root / "tmp")
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_names_tls_and_users_need_no_module(system, host):
+    configure(*SYSTEMS[system])
+    shutil.rmtree("tmp")
     write("tmp/node.yaml", NODE)
-    os.chown(root / "tmp", USER, USER)
+    os.chown("tmp", USER, USER)
     run("latchctl cert cluster node.yaml")
     with node("--config node.yaml --bootstrap"):
         lock("--tls admin --endpoints in-hosts:7401")
@@ -157,32 +171,3 @@ def secure_node():
             assert "none" in run(f"latchctl cert check {path}", fails=True)
         run("latchctl backup --tls admin --endpoints in-dns:7401 backup.latch")
     run("latchd verify backup.latch")
-
-
-if os.getpid() != 1:
-    with tempfile.TemporaryDirectory() as temporary:
-        sys.exit(subprocess.call(["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child",
-                                  sys.executable, __file__, sys.argv[1], temporary]))
-
-root = pathlib.Path(sys.argv[2])
-os.umask(0o022)
-subprocess.run(["sh", "-ec", """ip link set lo up; mount -t tmpfs -o mode=755 none "$0"; cd "$0"
-    mkdir proc dev lib; mkdir -m 1777 tmp; mount -t proc none proc""", root], check=True)
-os.mknod(root / "dev/null", stat.S_IFCHR, os.makedev(1, 3))
-os.chmod(root / "dev/null", 0o666)
-shutil.copytree(sys.argv[1], root / "bin")
-without_files()
-print("ok  --dev, run and its guard, without /etc and as a user without a name", flush=True)
-
-dns = socket.socket(type=socket.SOCK_DGRAM)
-dns.bind(("127.0.0.53", 53))
-threading.Thread(target=serve_names, args=[dns], daemon=True).start()
-write("etc/resolv.conf", "nameserver 127.0.0.53\nsearch lan.test\n")
-write("etc/hosts", "127.0.0.7 in-hosts\n")
-write("etc/passwd", "report:x:1000:1000::/:/bin/sh\n")
-add_modules()
-print("ok  the host's modules end an ordinary static program", flush=True)
-for system, settings in SYSTEMS.items():
-    configure(*settings)
-    secure_node()
-    print(f"ok  /etc/hosts, DNS, TLS and users: {system}", flush=True)

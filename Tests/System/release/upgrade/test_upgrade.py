@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""`make upgrade`: takes a cluster from the released programs to those of this tree, back, and forth again.
+"""Takes a cluster from the released programs to those of this tree, back, and forth again.
 
 Old and new clients hold latches and take turns all the time: latchctl, and the packages for Python and Go. After each
 step every holder must still have its token. The nodes tell which levels they know.
@@ -7,17 +6,18 @@ step every holder must still have its token. The nodes tell which levels they kn
 No two turns may overlap. latchctl stands for the Swift library. Snapshots go both ways between old and new nodes. If
 the upgrade raises the cluster version, the old latchd must be refused. At the end the new one restores an old backup.
 """
-import argparse
-import os
 import re
 import shutil
-import sys
-import time
 from pathlib import Path
 
-from holders import Holder, Turns, other
-from mixed_cluster import KINDS, PATIENCE, MixedCluster, expect, until
-from packages import ROOT, Package, PackageHolder, build_runners, use_calls
+import pytest
+from harness import ROOT, expect, until
+
+from .holders import Holder, Turns, other
+from .mixed_cluster import KINDS, PATIENCE, MixedCluster
+from .packages import Package, PackageHolder, build_runners, use_calls
+
+pytestmark = pytest.mark.full
 
 
 def keys(value):
@@ -43,10 +43,6 @@ class Story:
         self.turns = Turns(cluster, self.pairs)
         self.holders, self.package_holders = [], []
         self.level = self.old_level = self.newest_level = cluster.ask("old", "upgrade")["level"]
-        self.began = time.monotonic()
-
-    def tell(self, text):
-        print(f"ok {time.monotonic() - self.began:4.0f} s  {text}", flush=True)
 
     def passed(self, text):
         """Ends a step: the load goes on, the nodes agree, and no latch of a holder has changed hands."""
@@ -55,7 +51,7 @@ class Story:
         expect(f"the cluster is at level {self.level}: {nodes}", all(node["level"] == self.level for node in nodes))
         for holder in self.holders + self.package_holders:
             holder.check()
-        self.tell(text)
+        print(text)
 
     def add_holders(self, stage):
         self.holders += [Holder(self.cluster, kind, verb, stage) for kind in KINDS for verb in ("hold", "run")]
@@ -216,55 +212,40 @@ class Story:
                    == [(holder.token, "restored")])
             token = cluster.latchctl(kind, "run", holder.name, "--", "sh", "-c", "echo $LATCHD_FENCING_TOKEN")
             expect(f"token {token} is above all before the restore", int(token) > last_token)
-        self.tell("the new latchd restores a backup of the old one")
-
-    def play(self):
-        with self.turns:
-            self.old_nodes()
-            backup = self.back_up("old", "old")
-            self.mixed_nodes()
-            self.way_back()
-            self.finish()
-            self.pause()
-            if self.level > self.old_level:
-                self.no_way_back()
-            else:
-                self.way_back_stays_open()
-            holders = self.holders + self.package_holders
-            for holder in holders:
-                holder.check()
-                holder.pass_on()
-        for package in self.pairs:
-            package.finish()
-        turns = self.turns.check()
-        self.tell(f"{len(holders)} holders kept their latches to the end; {len(turns)} turns, and none overlapped")
-        self.restore(backup, last_token=turns[-1][0])
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    for kind in KINDS:
-        parser.add_argument(f"--{kind}", required=True, help=f"the folder of the {kind} latchd and latchctl")
-    parser.add_argument("commit", help="the release whose packages are the old ones")
-    folders = vars(parser.parse_args())
-    os.environ["SWIFT_BACKTRACE"] = "enable=no"
-    # It is for another cluster.
-    os.environ.pop("LATCHCTL_TLS", None)
-    runners = build_runners(folders.pop("commit"))
-    with MixedCluster(folders) as cluster:
-        try:
-            Story(cluster, runners).play()
-        except BaseException:
-            for n in cluster.ids:
-                # The frames of a trap would push its message out.
-                lines = [line for line in cluster.output(n).splitlines() if "<unavailable>" not in line]
-                print(f"--- node {n} ({cluster.kinds[n]})", *lines[-20:], sep="\n", file=sys.stderr)
+def cases(commits, _):
+    return commits
+
+
+@pytest.fixture
+def story(case, programs, python, request):
+    old = request.config.getoption("upgrade_bin", None) or ROOT / f".build-{case}/release"
+    assert Path(old, "latchd").exists(), f"{old} has no latchd. Run: .ci/build-released {case} release"
+    runners, failures = build_runners(case, python), request.session.testsfailed
+    with MixedCluster({"old": old, "new": programs}) as cluster:
+        yield Story(cluster, runners)
+        if request.session.testsfailed > failures:
             kept = shutil.copytree(cluster.folder, ROOT / ".build" / Path(cluster.folder).name,
                                    ignore=shutil.ignore_patterns("data*"))
-            print(f"The whole logs are in {kept}", file=sys.stderr)
-            raise
-    print("The upgrade passed.")
+            print(f"The nodes were {cluster.kinds}. The whole logs are in {kept}")
 
 
-if __name__ == "__main__":
-    main()
+def test_holders_keep_their_latches_through_an_upgrade(story):
+    with story.turns:
+        story.old_nodes()
+        backup = story.back_up("old", "old")
+        story.mixed_nodes()
+        story.way_back()
+        story.finish()
+        story.pause()
+        if story.level > story.old_level:
+            story.no_way_back()
+        else:
+            story.way_back_stays_open()
+        for holder in story.holders + story.package_holders:
+            holder.check()
+            holder.pass_on()
+    for package in story.pairs:
+        package.finish()
+    story.restore(backup, last_token=story.turns.check()[-1][0])

@@ -1,15 +1,17 @@
 """Tests Config/kubernetes/latchd.yaml with plain containers: its command, names, permissions and volumes."""
+import pytest
 import yaml
 
 from harness import expect, until
-from engine import ROOT, docker, log
+from .engine import ROOT, docker, log
 
+pytestmark = pytest.mark.full
 PODS = ("latchd-0", "latchd-1", "latchd-2")
 NETWORK = "latchd-pods"
 CONFIGURATION = "latchd-configuration"
 
 
-def play(image, tell):
+def test_the_pods_start_also_after_a_group_got_their_volumes(image, clean_up):
     with open(f"{ROOT}/Config/kubernetes/latchd.yaml") as file:
         documents = {(part["kind"], part["metadata"]["name"]): part for part in yaml.safe_load_all(file)}
     spec = documents["StatefulSet", "latchd"]["spec"]
@@ -21,13 +23,11 @@ def play(image, tell):
            "--env", f"NODE_YAML={configuration}", "--entrypoint", "/bin/sh", image,
            "-ec", 'printf "%s" "$NODE_YAML" > /volume/node.yaml')
     start(image, spec, LATCHD_START="--bootstrap")
-    tell("the pods of Config/kubernetes found each other, and all are ready")
     for name in PODS:
         docker("rm", "--force", name)
     start(image, spec)
     notes = log("latchd-0")
     expect(f"it says that a group could write:\n{notes}", "a group could write to the data" in notes)
-    tell("they did so again after fsGroup had given their volumes to a group")
 
 
 def start(image, spec, **environment):
@@ -53,12 +53,11 @@ def start(image, spec, **environment):
         ) or "").replace(" ", "").count('"ready":true'))
 
 
-def logs():
-    """The last lines of every pod."""
-    return "".join(f"{name}:\n{log(name)[-2000:]}\n" for name in PODS)
-
-
-def clean_up():
+@pytest.fixture
+def clean_up(engine):
+    yield
+    for name in PODS:
+        print(f"{name}:\n{log(name)[-2000:]}")
     docker("rm", "--force", *PODS, may_fail=True)
     docker("volume", "rm", "--force", CONFIGURATION, *PODS, may_fail=True)
     docker("network", "rm", NETWORK, may_fail=True)

@@ -5,18 +5,20 @@ import json
 import re
 import shlex
 import socket
-import sys
 import tempfile
 import threading
 from pathlib import Path
 
+import pytest
 import yaml
-from control_plane import NEW_KEY, ControlPlane
-from engine import docker, run
 from harness import ROOT, expect, until
-from kubelet import NETWORK, Kubelet
-from page import blocks, shell
 
+from .control_plane import NEW_KEY, ControlPlane
+from .engine import docker, run
+from .kubelet import NETWORK, Kubelet
+from .page import blocks, shell
+
+pytestmark = pytest.mark.full
 PATIENCE = 180
 PODS = ("latchd-0", "latchd-1", "latchd-2")
 CHART = "latchd Config/helm/latchd --values values.yaml"
@@ -162,8 +164,15 @@ def tunnel(address):
         server.shutdown(socket.SHUT_RDWR)
 
 
-def conventions(stage):
-    """the chart rendered as a dependency, with other names, labels and users"""
+@pytest.fixture
+def stage(image, stack):
+    stage = Stage(image, stack)
+    yield stage
+    for name in list(stage.kubelet.pods):
+        print(f"{name}:\n{stage.kubelet.log(name)[-2000:]}")
+
+
+def test_the_chart_renders_as_a_dependency_and_with_other_names_labels_and_users(stage):
     def render(words):
         return {(part["kind"], part["metadata"]["name"]): part.get("spec")
                 for part in yaml.safe_load_all(stage.type(f"helm template shop {words}")) if part}
@@ -413,18 +422,9 @@ def lose_all(stage):
     stage.stay_empty(*PODS)
 
 
-STEPS = (conventions, first_start, monitor_and_back_up, refuse, keep_rights_away, rotate, restart_and_lose_one, lose_two,
-         restore, restore_elsewhere, broken_first_start, lose_all)
-
-
-def play(image, tell):
-    with contextlib.ExitStack() as stack:
-        stage = Stage(image, stack)
-        try:
-            for step in STEPS:
-                step(stage)
-                tell(step.__doc__)
-        except BaseException:
-            for name in list(stage.kubelet.pods):
-                print(f"{name}:\n{stage.kubelet.log(name)[-2000:]}", file=sys.stderr)
-            raise
+def test_a_cluster_lives_through_the_manual(stage):
+    """Each step needs the keys, backups or tokens of those before it."""
+    for step in (first_start, monitor_and_back_up, refuse, keep_rights_away, rotate, restart_and_lose_one, lose_two,
+                 restore, restore_elsewhere, broken_first_start, lose_all):
+        step(stage)
+        print(step.__doc__)
