@@ -6,9 +6,12 @@ import random
 import signal
 import subprocess
 import sys
+import tempfile
+from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
-from harness import IS_LONG, ROOT, Servers, calm_nodes
+from harness import IS_LONG, ROOT, Failure, Servers, calm_nodes
 from harness.network import Network, isolation
 
 SEED = int(os.environ.get("LATCH_SEED") or random.randrange(10**9))
@@ -77,16 +80,43 @@ def pytest_collection_modifyitems(config, items):
     items[:] = [item for item in items if item not in left_out]
     for item in items:
         if not ISOLATED_TEST and (item.get_closest_marker("isolated") or "network" in item.fixturenames):
-            item.setup, item.runtest = lambda: None, functools.partial(run_isolated, item)
+            wishes = item.get_closest_marker("isolated", pytest.mark.isolated).kwargs
+            item.setup, item.runtest = lambda: None, functools.partial(run_isolated, item, **wishes)
 
 
-def run_isolated(item):
-    """Runs the test, with all its fixtures, in a pytest of its own."""
+def run_isolated(item, before=lambda config: None, as_root=False, if_allowed=False):
+    """Runs the test, with all its fixtures, in a pytest of its own, and takes over the properties that it records.
+
+    The marker `isolated` gives the arguments. `before` runs outside, so it can download. `as_root` uses sudo instead of
+    a user namespace. With `if_allowed`, the test runs in this process where the system allows no namespaces.
+    """
+    before(item.config)
+    try:
+        prefix = isolation(as_root)
+    except Failure as refusal:
+        if not if_allowed:
+            raise
+        item.warn(UserWarning(f"NO LAN: the test plays on loopback, because {refusal}"))
+        type(item).setup(item)
+        return type(item).runtest(item)
     call = item.config.invocation_params
-    environment = dict(os.environ, LATCH_ISOLATED_TEST=f"{item.config.rootpath}/{item.nodeid}", LATCH_SEED=str(SEED))
-    if status := subprocess.call([*isolation(), sys.executable, "-m", "pytest", *call.args, "-s", "--verbosity=-2"],
-                                 cwd=call.dir, env=environment):
-        pytest.fail(f"the isolated test ended with status {status}", pytrace=False)
+    with tempfile.TemporaryDirectory(dir=ROOT / ".build") as folder:
+        results = Path(folder, "results.xml")
+        process = subprocess.Popen(
+            [*prefix, "env", f"LATCH_ISOLATED_TEST={item.config.rootpath}/{item.nodeid}", f"LATCH_SEED={SEED}", sys.executable,
+             "-B", "-m", "pytest", *call.args, "-s", "--verbosity=-2", f"--junitxml={results}"], cwd=call.dir)
+        try:
+            process.wait()
+        except KeyboardInterrupt:
+            # unshare passes no signal on, and some fixtures leave traces outside of the namespaces.
+            with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
+                os.kill(int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()), signal.SIGTERM)
+                process.wait(20)
+            raise
+        if results.exists():
+            item.user_properties += [(one.get("name"), one.get("value")) for one in ElementTree.parse(results).iter("property")]
+    if process.returncode:
+        pytest.fail(f"the isolated test ended with status {process.returncode}", pytrace=False)
 
 
 @pytest.hookimpl(wrapper=True)

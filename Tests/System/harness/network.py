@@ -1,7 +1,7 @@
 """Machines on one switch, with a name server. Each machine is a network namespace.
 
-A program that makes a `Network` must run under `isolation()`. It then has no way out, and all its processes, links and
-temporary files end with it.
+A program that makes a `Network` must run under `isolation()`, as a test with the fixture `network` does. It then has no
+way out, and all its processes, links and temporary files end with it.
 """
 import os
 import re
@@ -17,8 +17,6 @@ from .waiting import Failure, expect
 
 # The address of the program itself.
 SWITCH = "10.0.0.1"
-# Debian keeps these folders off the path of an ordinary user.
-PATH = f"{os.environ['PATH']}:/usr/sbin:/sbin"
 
 
 def must(*words: str, text: str = "") -> str:
@@ -28,10 +26,12 @@ def must(*words: str, text: str = "") -> str:
     return done.stdout
 
 
-def isolation() -> list[str]:
+def isolation(as_root: bool = False) -> list[str]:
     """The words before a command that makes a `Network`. Raises `Failure` if this system allows none."""
-    user = ["--user", "--map-root-user"] if os.geteuid() else []
-    words = ["env", f"PATH={PATH}", "setpriv", "--pdeathsig=KILL",
+    sudo = ["sudo"] if os.geteuid() and as_root else []
+    user = ["--user", "--map-root-user"] if os.geteuid() and not as_root else []
+    # Debian keeps these folders off the path of an ordinary user.
+    words = [*sudo, "env", f"PATH={os.environ['PATH']}:/usr/sbin:/sbin", "setpriv", "--pdeathsig=KILL",
              "unshare", *user, "--net", "--pid", "--mount-proc", "--kill-child"]
     trial = ("ip link add lan0 type bridge; ip link add lan1 type veth; "
              "nft 'add table ip trial; add chain ip trial in { type nat hook prerouting priority 0; }'")
@@ -41,11 +41,15 @@ def isolation() -> list[str]:
     return words
 
 
+def is_isolated() -> bool:
+    """Whether this process may make a `Network`."""
+    return os.getpid() == 1 and not must("ip", "-o", "link", "show", "up")
+
+
 class Network:
     def __init__(self) -> None:
         links = [name for _, name in socket.if_nameindex()]
-        is_alone = os.getpid() == 1 and not must("ip", "-o", "link", "show", "up")
-        expect(f"a Network needs isolation(), but this process sees {links}", is_alone)
+        expect(f"a Network needs isolation(), but this process sees {links}", is_isolated())
         # nscd would answer from outside.
         for folder in filter(os.path.isdir, ("/dev/shm", "/run/nscd")):
             must("mount", "-t", "tmpfs", "lan", folder)

@@ -1,6 +1,6 @@
 """Judges the records of one round.
 
-../Workers/README.md has the records of a worker. JOB is `KIND-TEAM.NUMBER`.
+../../workers/README.md has the records of a worker. JOB is `KIND-TEAM.NUMBER`.
 
     of the driver               meaning
     take WORD…, cancel          comes before the command, and has its words

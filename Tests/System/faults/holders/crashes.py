@@ -11,8 +11,9 @@ import sys
 import time
 from pathlib import Path
 
-from harness.team import WORKERS, commands
-from stories import ENDLESS, Deck, Story, names, until
+from harness.team import WORKERS
+
+from .stories import ENDLESS, Deck, Story, names, until
 
 # It outlasts the driver's patience, so no takeover that the driver sees is due to it.
 TTL = 300_000
@@ -29,14 +30,14 @@ SHORT = [*((act, "prefork") for act in ("crash", "double_fork", "exec", "close_a
 SHORTEST_TRY = 2
 
 
-def cards_of(options, dice):
+def cards_of(round):
     """Pairs of an act and a kind of program. Each comes once, and the cheap ones are the most of the rest."""
-    if options.short and not options.events:
+    if round.form.is_short:
         return SHORT
-    cards = [(act, kind) for kind in (*SERVERS, *options.kinds) for act in ACTS.get(kind, FROM_OUTSIDE)]
+    cards = [(act, kind) for kind in (*SERVERS, *round.kinds) for act in ACTS.get(kind, FROM_OUTSIDE)]
     weights = [1 if kind not in ACTS or act in ("expiry", "killed_guard") else 4 if kind in ("reaper", "init") else
                30 if act == "crash" else 10 for act, kind in cards]
-    count = options.events or 1000
+    count, dice = round.form.events, round.random
     return (dice.sample(cards, len(cards)) + dice.choices(cards, weights, k=count))[:count]
 
 
@@ -91,7 +92,7 @@ class Host:
                 self.start("guard", "--", sys.executable, f"{WORKERS}/prefork.py", self.kind)
             self.input.send(f"{job} {latch} {ttl} {deed} {ending} {self.round.nodes.folder}/{latch}".encode())
         else:
-            worker = commands(self.round.nodes.programs, self.round.options.go)[self.kind]
+            worker = self.round.commands[self.kind]
             self.start("guard", "--", "sh", "-c", 'echo $$ > "$0" && exec "$@"', self.pid_file, *worker)
             # With `again`, a thread stays in the queue only in a lock.
             verb = "lock" if self.kind == "threads" else "take"
@@ -140,7 +141,7 @@ class Crash(Story):
 
     def outsider(self, **options):
         """A job without a guard, which outlasts an outage."""
-        workers = [one for one in self.round.workers if one.kind != "run"] or self.round.workers
+        workers = [one for one in self.round.workers if one.kind != "run"]
         return self.join(None, False, "again", worker=self.dice.choice(workers), **options)
 
     def recorded(self, job, word):
@@ -306,9 +307,9 @@ class Crashes(Deck):
     """Plays the events in lanes. A guard meets one at a time, because some of them stop or kill it."""
 
     def __init__(self, round):
-        cards, lanes = cards_of(round.options, round.random), {}
+        cards, lanes = cards_of(round), {}
         for number, (act, kind) in enumerate(cards):
-            lane = kind, number % (2 if round.options.short else 8) if kind == "prefork" else 0
+            lane = kind, number % (2 if round.form.is_short else 8) if kind == "prefork" else 0
             lanes.setdefault(lane, []).append((act, random.Random(round.random.random())))
         longest_first = sorted(lanes.items(), key=lambda lane: -len(lane[1]))
         super().__init__(round, [self.lane(round, kind, events) for (kind, _), events in longest_first])

@@ -9,7 +9,7 @@
 """
 import math
 
-from questions import Questions
+from .questions import Questions
 
 
 class Proofs(Questions):

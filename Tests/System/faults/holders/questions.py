@@ -15,7 +15,7 @@ one after the other, under the latch `probe-JOB`. A busy machine or a slow clust
 import math
 import re
 
-from checker import History
+from .checker import History
 
 PROBES = 20
 BY_OPERATORS = {"evicted", "handed-over", "drain", "eviction", "hand-over"}

@@ -1,20 +1,22 @@
 """Gives the workers their jobs, and causes the faults."""
 import contextlib
 import itertools
-import json
 import os
 import random
 import signal
+import sys
 import time
 from collections import Counter, defaultdict
 from pathlib import Path
+from typing import NamedTuple
 
 import latchd
-from checker import BAIT, HARMLESS, RANKED, WITNESS, Event, longest_release
-from crashes import Crashes
-from harness.team import commands
-from stories import ENDLESS, Mix
-from workers import Runs, Worker
+from harness import PATIENCE
+
+from .checker import BAIT, HARMLESS, RANKED, WITNESS, Event, longest_release
+from .crashes import Crashes
+from .stories import ENDLESS, Mix
+from .workers import Runs, Worker
 
 PYTHON = ("threads", "asyncio")
 LIBRARIES = (*PYTHON, "go", "swift", "java")
@@ -26,6 +28,15 @@ ONLY = {"handler": PYTHON, "close": LIBRARIES, "burst": LIBRARIES}
 MIXED_FAULTS = ("pause", "cut", "node_kill", "node_restart")
 
 
+class Form(NamedTuple):
+    is_short: bool = False
+    ttl: float = 3
+    # The calls of one worker's burst, the most stories of the scene mix, and the events of the long scene guard.
+    burst: int = 2000
+    stories: int = sys.maxsize
+    events: int = 1000
+
+
 def now():
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
@@ -33,10 +44,12 @@ def now():
 class Round:
     """One cluster, and two workers of each kind. In each scene one of the two is a victim, and the other a rival."""
 
-    def __init__(self, options, seed, nodes, folder, stack):
-        self.options, self.nodes, self.ttl, self.ttl_ms = options, nodes, options.ttl, int(options.ttl * 1000)
+    kinds, patience = KINDS, 2 * PATIENCE
+
+    def __init__(self, form, seed, nodes, commands, folder, stack):
+        self.form, self.nodes, self.commands, self.ttl, self.ttl_ms = form, nodes, commands, form.ttl, int(form.ttl * 1000)
         # The longest pause between two jobs of the traffic.
-        self.pause = 6 if options.short else 2
+        self.pause = 6 if form.is_short else 2
         # The timing decides how many numbers the traffic draws, so the faults have their own generator.
         self.random, self.dice = random.Random(seed), random.Random(-seed)
         path = Path(folder, "records.txt")
@@ -45,19 +58,19 @@ class Round:
         self.numbers, self.jobs, self.traffic, self.pids = itertools.count(1), {}, {}, {}
         # The records of each job, by the time of their term's beginning.
         self.terms = defaultdict(dict)
-        # The pairs of an act and a kind of worker that the round must show.
+        # The pairs of a fault or an act and a kind of worker that the round must show.
         self.wanted = []
+        # Whether all scenes so far have passed.
+        self.is_sound = True
         self.folder, self.stack, self.staff, self.mix = folder, stack, [], None
         self.environment = dict(os.environ, SWIFT_BACKTRACE="enable=no")
-        if options.is_released:
-            self.environment["PYTHONPATH"] = f"{options.clients}/python/src"
-        self.workers = [self.employ(f"{kind}-{team}") for kind, team in itertools.product(options.kinds, "ab")]
+        self.workers = [self.employ(f"{kind}-{team}") for kind, team in itertools.product(KINDS, "ab")]
         self.witness = self.employ("go-witness")
         self.client = stack.enter_context(latchd.Client(nodes.endpoints, tls=nodes.tls or ""))
 
     def employ(self, name):
         kind = name.partition("-")[0]
-        make, command = Runs if kind == "run" else Worker, commands(self.nodes.programs, self.options.go)[kind]
+        make, command = Runs if kind == "run" else Worker, self.commands[kind]
         self.staff.append(make(name, command, self.nodes, self.environment, self.folder, self.records))
         self.stack.callback(self.staff[-1].close)
         return self.staff[-1]
@@ -136,16 +149,16 @@ class Round:
             elif due < at:
                 latch, slots, options = dice.choice(self.errands(worker))
                 job = self.take(worker, latch, dice.randint(1, 3), slots, dice=dice, options=options)
-                self.traffic[worker, lane] = job, at + dice.choice([0, dice.random(), self.options.patience])
+                self.traffic[worker, lane] = job, at + dice.choice([0, dice.random(), self.patience])
 
     def wait(self, missing):
         """Goes on until `missing` names nothing."""
-        end = time.monotonic() + self.options.patience
+        end = time.monotonic() + self.patience
         while self.read() or (what := missing()):
             if time.monotonic() > end or self.has_crash:
                 raise TimeoutError(what)
             self.mix.advance() if self.mix else self.drive_traffic()
-            time.sleep(0.05 if self.options.short or self.mix else 0.02)
+            time.sleep(0.05 if self.form.is_short or self.mix else 0.02)
 
     def expect(self, words, jobs):
         """Waits until each job has recorded one of the words."""
@@ -160,11 +173,7 @@ class Round:
     def participants(self):
         # The callers poll, and the list is long.
         time.sleep(0.2)
-        # The nodes of 0.3 do not speak Connect.
-        if not self.options.is_released:
-            return [(latch, name) for latch, names in self.nodes.queues().items() for name in names]
-        latches = json.loads(self.nodes.latchctl("list", "--json"))["latches"]
-        return [(latch["name"], name) for latch in latches for name in latch["participants"]]
+        return [(latch, name) for latch, names in self.nodes.queues().items() for name in names]
 
     def probe(self, workers):
         self.expect("done", [self.take(worker, f"probe-{worker.name}", 2) for worker in workers])
@@ -179,15 +188,14 @@ class Round:
         if faults == ["guard"]:
             # The history knows crashes from cluster version 5 on.
             self.wait(lambda: (self.nodes.metric(1, "latchd_level") or 0) < 5 and ["cluster version 5"])
-            return self.play_stories(Crashes(self), () if self.options.short else ("node_kill",), 5 * self.ttl)
+            return self.play_stories(Crashes(self), () if self.form.is_short else ("node_kill",), 5 * self.ttl)
+        self.wanted += [(fault, kind) for fault in faults for kind in ONLY.get(fault, KINDS)]
         others = [worker for worker in self.workers if worker not in self.victims]
         self.watch = self.start(self.witness, "take", WITNESS, 1, self.ttl_ms // 2, "elect", ENDLESS, "checks")
         self.expect("begin", [self.watch])
         latches = {}
         for victim in self.victims:
-            # In 0.3, Python's lock for threads hears no preemption.
-            is_deaf = "preempt" in faults and self.options.is_released
-            hows = ["elect", "latch" if is_deaf else self.random.choice(self.plain(victim))]
+            hows = ["elect", self.random.choice(self.plain(victim))]
             for how in [self.random.choice(hows)] if victim.kind == "run" else hows:
                 latch = f"{victim.name}-{how}"
                 latches[self.take(victim, latch, ENDLESS, how=how)] = latch
@@ -226,7 +234,7 @@ class Round:
                     self.record("-", f"fault {(fault := self.random.choice(faults))}")
                     with self.cause(fault, self.victims):
                         pass
-                end = time.monotonic() + min(pause, self.options.patience / 2)
+                end = time.monotonic() + min(pause, self.patience / 2)
                 self.wait(lambda end=end: self.mix.deck and time.monotonic() < end and ["the next fault"])
         self.random.setstate(state)
         self.mix, self.rivals = None, {}
@@ -278,7 +286,7 @@ class Round:
     def pause_fault(self, victims):
         with self.stopped(victims):
             self.newest_fault = time.monotonic()
-            self.last(self.random.uniform(0.1, 0.4 if self.options.short else 1))
+            self.last(self.random.uniform(0.1, 0.4 if self.form.is_short else 1))
         yield
 
     def stop_fault(self, victims):
@@ -367,7 +375,7 @@ class Round:
         self.expect("child or lost or done", runs)
 
     def burst_fault(self, victims):
-        calls = self.options.burst
+        calls = self.form.burst
         latches = self.random.choice([calls, calls // 10 + 1])
         bursts = {}
 
@@ -433,7 +441,7 @@ class Round:
         return self.without_nodes(1, self.nodes.kill, self.nodes.start)
 
     def node_restart_fault(self, _):
-        return self.without_nodes(1, lambda node: self.nodes.stop(node, self.options.patience), self.nodes.start)
+        return self.without_nodes(1, lambda node: self.nodes.stop(node, self.patience), self.nodes.start)
 
     def node_stop_fault(self, _):
         return self.without_nodes(1, self.nodes.freeze, self.nodes.thaw)

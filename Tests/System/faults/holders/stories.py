@@ -12,7 +12,8 @@ import tempfile
 import time
 
 import latchd
-from questions import PROBES
+
+from .questions import PROBES
 
 ENDLESS = 10**9
 AT_ONCE = 16
@@ -73,7 +74,7 @@ class Story:
         modes = [[], [], ["priority=-1"], ["priority=1"], ["priority=2", "preempt=300"], ["priority=2", f"preempt={AMPLE}"]]
         if self.slots == 1 and not is_alone:
             modes += [["shared"]] + [[f"also={self.side}"]] * (not is_service)
-        return self.dice.choice(modes) + ["no-preempt"] * (self.dice.random() < 0.2 and not self.round.options.is_released)
+        return self.dice.choice(modes) + ["no-preempt"] * (self.dice.random() < 0.2)
 
     def temper(self):
         return self.dice.choice([["yields"], ["yields", "linger=1000"], STUBBORN])
@@ -92,7 +93,7 @@ class Story:
 
     def visitor(self, *options):
         """A waiter that can be cancelled. A thread needs an election for that."""
-        kind = self.dice.choice(self.round.options.kinds)
+        kind = self.dice.choice(self.round.kinds)
         return self.join(kind, kind == "threads" or self.dice.random() < 0.5, "yields", *options)
 
     def present(self, word):
@@ -261,7 +262,7 @@ class Story:
         return True
 
     def missing(self, *options):
-        return [self.join("run", False, "missing", *options, steps=1)] if "run" in self.round.options.kinds else []
+        return [self.join("run", False, "missing", *options, steps=1)]
 
     def missing_command(self, begin):
         return self.meet(begin, *self.missing("priority=5", "preempt=300"))
@@ -359,7 +360,7 @@ class Deck:
                 del self.waits[story]
             elif new != what:
                 self.waits[story] = new, time.monotonic()
-            elif time.monotonic() > since + self.round.options.patience:
+            elif time.monotonic() > since + self.round.patience:
                 raise TimeoutError([what])
 
     def close(self):
@@ -371,9 +372,8 @@ class Mix(Deck):
     """Plays each act for a job and for a service of each kind of worker."""
 
     def __init__(self, round):
-        options = round.options
-        cards = list(itertools.product(options.acts, options.kinds, (False, True)))
-        cards = round.random.sample(cards, min(len(cards), options.stories))
+        cards = list(itertools.product(ACTS, round.kinds, (False, True)))
+        cards = round.random.sample(cards, min(len(cards), round.form.stories))
         # The timing decides how many numbers a story draws, so each has its own generator.
         super().__init__(round, [self.tell(round, random.Random(round.random.random()), *card) for card in cards])
         round.wanted += [card[:2] for card in cards]

@@ -1,9 +1,9 @@
 """Feeds the checker a bad sample for each rule, and the nearest good one."""
-import unittest
+import pytest
 
-from checker import Event
-from proofs import Proofs
-from questions import PROBES
+from .checker import Event
+from .proofs import Proofs
+from .questions import PROBES
 
 HELD = "1 go-a.1 take; 2 go-a.1 begin x 0 5; 3 go-a.1 step 20"
 NEXT = "30 run-b.2 begin x 0 6"
@@ -141,20 +141,14 @@ def history(text):
     return Proofs([Event.parse(line) for line in text.split(";")], ttl=1)
 
 
-class CheckerTests(unittest.TestCase):
-    def test_each_sample_breaks_exactly_its_rules(self):
-        for text, rules in SAMPLES:
-            with self.subTest(text):
-                self.assertEqual([rule.__name__ for rule, _ in history(text).violations()], rules)
-
-    def test_a_round_fails_without_any_part_of_its_proof(self):
-        parts = [CYCLE, "44 go-a.3 cancel", "46 go-a.4 cancel", "47 go-a met cancel"]
-        self.assertEqual(history(";".join(parts)).gaps([("cancel", "go")]), [])
-        self.assertEqual(len(history(";".join(parts)).gaps([("kill", "swift")])), 2)
-        for part in parts:
-            with self.subTest(part):
-                self.assertTrue(history(";".join(set(parts) - {part})).gaps([("cancel", "go")]))
+@pytest.mark.parametrize(("text", "rules"), SAMPLES, ids=["+".join(rules) or "good" for _, rules in SAMPLES])
+def test_a_sample_breaks_exactly_its_rules(text, rules):
+    assert [rule.__name__ for rule, _ in history(text).violations()] == rules, text
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_a_round_fails_without_any_part_of_its_proof():
+    parts = [CYCLE, "44 go-a.3 cancel", "46 go-a.4 cancel", "47 go-a met cancel"]
+    assert history(";".join(parts)).gaps([("cancel", "go")]) == []
+    assert len(history(";".join(parts)).gaps([("kill", "swift")])) == 2
+    for part in parts:
+        assert history(";".join(set(parts) - {part})).gaps([("cancel", "go")]), part

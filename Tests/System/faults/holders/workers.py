@@ -1,6 +1,6 @@
 """The workers as the driver sees them. Each has its own way to the nodes, and its own pipe for standard error.
 
-All workers append their records to one file. ../Workers/README.md has the commands and the records.
+All workers append their records to one file. ../../workers/README.md has the commands and the records.
 """
 import contextlib
 import os

@@ -86,12 +86,12 @@ class Program:
 
 
 class Library(Program):
-    """One worker for all its jobs. ../Workers/README.md has its commands and records."""
+    """One worker for all its jobs. ../../workers/README.md has its commands and records."""
 
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.jobs = {}
-        self.spawn(self.name, self.stage.options.commands[self.kind], self.hear, self.crash)
+        self.spawn(self.name, self.stage.commands[self.kind], self.hear, self.crash)
 
     def hear(self, line):
         _, name, text = line.split(" ", 2)
@@ -118,7 +118,7 @@ class Run(Program):
     def take(self, job):
         words = [job.latch, f"--ttl={self.ttl_ms}ms", f"--participant={job.name}", "--wait=10m",
                  "--", "sh", "-c", "trap 'echo lost; exit' TERM; echo begin; read -r line"]
-        self.spawn(job.name, self.stage.options.commands["run"] + words, job.hear, job.hear)
+        self.spawn(job.name, self.stage.commands["run"] + words, job.hear, job.hear)
 
     def release(self, job):
         self.processes[job.name].stdin.write("\n")

@@ -1,4 +1,4 @@
-"""Reads the commands of a page, and judges their output. `python3 -m doctest pages.py` tries bad samples."""
+"""Reads the commands of a page, and judges their output."""
 import re
 import shlex
 from collections import Counter

@@ -4,8 +4,9 @@ import shlex
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import pages
 from harness import PATIENCE, ROOT, expect
+
+from . import pages
 
 PAGES = ("GettingStarted.md", "Runbooks.md")
 # A reader looks again until the cluster has settled. The page says to repeat the last one. All others get one try.

@@ -1,14 +1,10 @@
-"""Prints the results of the scenes, as Markdown."""
+"""Prints the results of the scenes, as Markdown. A figure such as 0/12 is failed/all."""
 CHECKS = {"holders": "Holders that lost their latch", "waiters": "Waiters that did not get theirs",
           "releases": "Releases that did not arrive", "requests": "New requests that failed"}
 
 
 def bad(verdicts):
     return [one for one in verdicts if not one["is_good"]]
-
-
-def has_failed(result, is_judged):
-    return bool(result.get("failure") or (is_judged and bad(result["verdicts"])))
 
 
 def share(verdicts, **wanted):
@@ -27,30 +23,20 @@ def table(title, head, rows):
         print("|", " | ".join(str(cell).ljust(width) for cell, width in zip(row, widths)), "|")
 
 
-def print_scene(title, result, is_judged):
-    verdicts = result["verdicts"]
-    parts = [f"{check} {share(verdicts, check=check)}" for check in distinct(verdicts, "check")]
-    parts += [result.get("remark"), result.get("failure"), verdicts and f"longest stall {result['stall']:.1f} s",
-              f"{result['seconds']:.0f} s"]
-    mark = "✘" if has_failed(result, is_judged) else "✔" if is_judged else "➜"
-    lines = [f"{mark} {title}: {'; '.join(filter(None, parts))}"]
-    # One story of each sort.
-    for one in {(one["check"], one["way"], one["kind"]): one for one in bad(verdicts)}.values():
-        name = one["story"][0].split()[1]
-        lines.append(f"    {name}: " + "; ".join(line.replace(f" {name}", "", 1)[:160] for line in one["story"][-6:]))
-    print("\n".join(lines), flush=True)
-
-
-def print_figures(ours, theirs):
-    """The slow scenes of latchd and of etcd, side by side."""
-    left, right = ({what: text for one in results.values() for what, text in one.get("figures", {}).items()}
-                   for results in (ours, theirs))
+def print_figures(results):
+    """The slow scenes of latchd and of etcd, side by side, and the phases of the crowd."""
+    left, right = ({what: text for one in results if one["system"] == system for what, text in one["figures"].items()}
+                   for system in ("latchd", "etcd"))
     if left:
         table("A cluster that is slow.", ["", "latchd", "etcd"], [[what, left.get(what, ""), right.get(what, "")] for what in left | right])
+    if phases := [phase for result in results for phase in result["phases"]]:
+        table("What the nodes got from the crowd.",
+              ["", "renewals due", "renewals", "new streams", "new connections", "losses so far"], phases)
 
 
 def print_tables(results, ttl):
-    everything = [one | {"scene": title} for title, result in results.items() for one in result["verdicts"]]
+    everything = [one | {"scene": result["row"]} for result in results if result["row"] and result["ttl"] == ttl
+                  for one in result["verdicts"]]
     for check, title in CHECKS.items():
         verdicts = [one for one in everything if one["check"] == check]
         if not verdicts:
@@ -66,6 +52,3 @@ def print_tables(results, ttl):
             table(title, ["", *ways, "all"], [*rows, ["all", *(share(verdicts, way=way) for way in ways), share(verdicts)]])
         else:
             print(f"\n{title}")
-    if phases := [phase for result in results.values() for phase in result.get("phases", ())]:
-        table("What the nodes got from the crowd.",
-              ["", "renewals due", "renewals", "new streams", "new connections", "losses so far"], phases)

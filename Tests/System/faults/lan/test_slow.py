@@ -1,7 +1,6 @@
 """Scenes in which the whole cluster is slow: its disks, or its network. The same code plays them on etcd."""
 import base64
 import contextlib
-import functools
 import http.client
 import json
 import math
@@ -11,15 +10,29 @@ import statistics
 import subprocess
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
-from faults import others
+import pytest
 from harness import PATIENCE, expect, until
 from harness.asking import opener_with
 from harness.network import must
 from harness.relay import in_thread
-from jobs import Job
-from scene import allow, arrival, ending, expect_health, expect_nodes, start, verdict
-from stage import Stage
+
+from .checks import (
+    allow,
+    arrival,
+    ending,
+    expect_health,
+    expect_nodes,
+    judge,
+    start,
+    verdict,
+)
+from .faults import others
+from .jobs import Job
+from .packages import install_all
+
+pytestmark = [pytest.mark.full, pytest.mark.isolated(before=install_all)]
 
 # The seconds for which disks stand still, or packets are lost.
 LENGTH = 30
@@ -60,7 +73,7 @@ def delayed(stage, nodes, seconds):
     yield
     for machine in machines:
         # etcd writes nothing for a renewal.
-        expect(f"a sync of {machine.address} has waited", stage.options.etcd or machine.delayed_syncs())
+        expect(f"a sync of {machine.address} has waited", stage.is_etcd or machine.delayed_syncs())
         machine.mend_disk()
 
 
@@ -71,7 +84,7 @@ def syncs(stage, programs, seconds):
     requests = [Job(one, "request", has_own_client=False) for one in programs] + [Job(one, "newcomer") for one in programs]
     start(stage, leavers, 0)
     line_up(stage, waiters)
-    holders = holders_of(stage, programs, stage.options.holders)
+    holders = holders_of(stage, programs, stage.holder_count)
     stage.begin(f"each sync takes {seconds} s")
     with delayed(stage, stage.nodes.ids, seconds):
         stage.spread([job.release for job in leavers] + [job.take for job in requests], stage.ttl / 2)
@@ -82,16 +95,16 @@ def syncs(stage, programs, seconds):
         calls += [arrival(stage, "waiters", job, leaver.seen.get("release", stage.began)) for job, leaver in zip(waiters, leavers)]
         calls += [verdict(stage, "releases", job, "done" in job.seen and not job.has_failed and ending(stage, job, 1) == "closed")
                   for job in leavers]
-    return {"verdicts": held + calls, "figures": {
-        f"syncs of {seconds} s: holders that lost": figure(held),
-        f"syncs of {seconds} s: grants and releases that failed": figure(calls)}}
+    stage.verdicts = held + calls
+    stage.figures = {f"syncs of {seconds} s: holders that lost": figure(held),
+                     f"syncs of {seconds} s: grants and releases that failed": figure(calls)}
 
 
 class Probe:
     """Asks for free latches in JSON, under a lease from before the fault. So no client's pauses count."""
 
     def __init__(self, stage):
-        self.stage, self.is_etcd, self.count = stage, stage.options.etcd, 0
+        self.stage, self.is_etcd, self.count = stage, stage.is_etcd, 0
         self.lease = (self.post(1, "v3/lease/grant", {"TTL": LASTING})["ID"] if self.is_etcd else
                       self.post(1, "latchd.v1.LatchService/GrantLease", {"ttlMs": LASTING * 1000})["leaseId"])
         expect("the probe gets a latch of the healthy cluster", self.next_grant([1], PATIENCE) < math.inf)
@@ -126,10 +139,9 @@ class Probe:
         return min(grants, default=math.inf)
 
 
-def election(stage, programs, seconds, rounds):
-    """The leader dies while all disks are slow. The losses are only reported."""
-    nodes, probe, goal, times, held = stage.nodes, Probe(stage), 1 + 6 * seconds, [], []
-    holders, limit = [], goal + 5
+def election(stage, programs, seconds, rounds, limit):
+    """The leader dies while all disks are slow. Returns the median time to the next grant. The losses are only reported."""
+    nodes, probe, times, held, holders = stage.nodes, Probe(stage), [], [], []
     for _ in range(rounds):
         holders = [job for job in holders if not job.has_failed]
         holders += holders_of(stage, [one for one in programs if all(job.program is not one for job in holders)], 1)
@@ -149,16 +161,14 @@ def election(stage, programs, seconds, rounds):
         return f"{took:.1f} s" if took < math.inf else f"over {limit:.0f} s"
 
     median, title = statistics.median(times), f"syncs of {seconds} s, and the leader dies"
-    is_late = median > goal and not probe.is_etcd
-    return {"verdicts": [], "next grant": median, "remark": f"the next grants took {', '.join(map(text, times))}",
-            "failure": f"the median is above {goal:.1f} s" if is_late else "",
-            "figures": {f"{title}: the next grant, median of {rounds}": text(median), f"{title}: holders that lost": figure(held)}}
+    print(f"{stage.system}: the next grants took {', '.join(map(text, times))}")
+    stage.figures = {f"{title}: the next grant, median of {rounds}": text(median), f"{title}: holders that lost": figure(held)}
+    return median
 
 
 def stall(stage, programs):
     """The same holders meet three stalls. In each a client dies, and its waiter gets the latch afterwards."""
-    nodes, verdicts, figures = stage.nodes, [], {}
-    holders = holders_of(stage, programs, stage.options.holders * 10)
+    nodes, holders = stage.nodes, holders_of(stage, programs, stage.holder_count * 10)
     for title, places in {"all disks": (0, 1, 2), "the disks of the leader and a follower": (0, 1),
                           "the disks of both followers": (1, 2)}.items():
         mortal = Job(stage.dice.choice(programs).sibling(), "mortal")
@@ -179,17 +189,16 @@ def stall(stage, programs):
         time.sleep(max(0, mended + stage.ttl / 2 - time.monotonic()))
         expect_nodes(stage)
         held = kept(stage, holders)
-        verdicts += [*held, arrival(stage, "waiters", heir, mended)]
-        figures[f"{title} stand still for {LENGTH} s: holders that lost"] = figure(held)
+        stage.verdicts += [*held, arrival(stage, "waiters", heir, mended)]
+        stage.figures[f"{title} stand still for {LENGTH} s: holders that lost"] = figure(held)
         if not (holders := [job for job, one in zip(holders, held) if one["is_good"]]):
             break
-    return {"verdicts": verdicts, "figures": figures}
 
 
 def power(stage, programs):
     """A stall ends in a power cut. Only the rivals reach the nodes afterwards, so the holders work until their deadlines."""
     nodes, near = stage.nodes, {one.kind: one for one in programs if one.way == "name"}
-    holders = holders_of(stage, [one for one in programs if one.way == "list"], stage.options.holders)
+    holders = holders_of(stage, [one for one in programs if one.way == "list"], stage.holder_count)
     for program in near.values():
         program.ttl_ms = LASTING * 1000
     rivals = [Job(near[job.program.kind], "rival", job.latch) for job in holders]
@@ -208,7 +217,7 @@ def power(stage, programs):
     stage.tell("-", "the power is cut")
     for node, machine in nodes.machines.items():
         differs = subprocess.run(["diff", "-rq", nodes.data(node), f"{machine.folder}/synced"], capture_output=True, check=False)
-        expect(f"node {node} loses a write", stage.options.etcd or differs.returncode == 1)
+        expect(f"node {node} loses a write", stage.is_etcd or differs.returncode == 1)
         nodes.wipe(node)
         os.rename(f"{machine.folder}/synced", nodes.data(node))
         machine.mend_disk()
@@ -218,13 +227,14 @@ def power(stage, programs):
     gaps = [rival.seen.get("begin", math.inf) - min(job.ended_at, time.monotonic()) for job, rival in zip(holders, rivals)]
     alone = [verdict(stage, "overlaps", job, gap > 0) for job, gap in zip(holders, gaps)]
     passed_on = [arrival(stage, "waiters", job, back) for job in rivals]
-    return {"verdicts": working + alone + passed_on, "remark": f"the shortest gap between two workers was {min(gaps):.1f} s",
-            "figures": {"a stall, and then a power cut: latches with two workers": figure(alone),
-                        "a stall, and then a power cut: waiters that got no latch": figure(passed_on)}}
+    print(f"{stage.system}: the shortest gap between two workers was {min(gaps):.1f} s")
+    stage.verdicts = working + alone + passed_on
+    stage.figures = {"a stall, and then a power cut: latches with two workers": figure(alone),
+                     "a stall, and then a power cut: waiters that got no latch": figure(passed_on)}
 
 
 def packets(stage, programs):
-    holders = holders_of(stage, programs, stage.options.holders * 2)
+    holders = holders_of(stage, programs, stage.holder_count * 2)
     machines = [*stage.nodes.machines.values(), *stage.client_machines.values()]
     stage.begin(f"{LOST_PERCENT} % of all packets are lost")
     for machine in machines:
@@ -234,19 +244,37 @@ def packets(stage, programs):
         expect(f"{machine.address} has lost packets", machine.packets("lost"))
         machine.set_rules("lost", "")
     time.sleep(stage.ttl / 2)
-    held = kept(stage, holders)
-    return {"verdicts": held, "figures": {f"{LOST_PERCENT} % of all packets are lost for {LENGTH} s: holders that lost": figure(held)}}
+    stage.verdicts = kept(stage, holders)
+    stage.figures = {f"{LOST_PERCENT} % of all packets are lost for {LENGTH} s: holders that lost": figure(stage.verdicts)}
 
 
-SCENES = {"syncs-0.7": functools.partial(syncs, seconds=0.7), "syncs-2.5": functools.partial(syncs, seconds=2.5),
-          "election-0.7": functools.partial(election, seconds=0.7, rounds=5),
-          "election-2.5": functools.partial(election, seconds=2.5, rounds=3),
-          "stall": stall, "power": power, "packets": packets}
-
-
-def play(options):
-    with Stage(options, 3, has_faulty_disks=True) as stage:
-        programs = [one for way in options.ways for one in stage.programs(way, options.kinds, stage.nodes.ids)]
-        result = SCENES[options.title](stage, programs)
+def play_beside_etcd(new_stage, scene, *arguments):
+    """Plays and judges the scene on latchd and etcd at the same time, since both mostly wait. Returns both results."""
+    def play(stage):
+        programs = [one for way in ("list", "name") for one in stage.programs(way, stage.kinds, stage.nodes.ids)]
+        result = scene(stage, programs, *arguments)
         expect_nodes(stage)
-        return result | {"stall": stage.stall}
+        judge(stage)
+        return result
+
+    stages = [new_stage(has_faulty_disks=True, is_etcd=is_etcd) for is_etcd in (False, True)]
+    with ThreadPoolExecutor() as pool:
+        return list(pool.map(play, stages))
+
+
+@pytest.mark.parametrize("seconds", [0.7, 2.5])
+def test_slow_syncs_cost_no_latch_and_no_call(new_stage, seconds):
+    play_beside_etcd(new_stage, syncs, seconds)
+
+
+@pytest.mark.parametrize(("seconds", "rounds"), [(0.7, 5), (2.5, 3)])
+def test_an_election_ends_in_time_and_before_that_of_etcd(new_stage, seconds, rounds):
+    goal = 1 + 6 * seconds
+    ours, theirs = play_beside_etcd(new_stage, election, seconds, rounds, goal + 5)
+    assert ours <= goal
+    assert ours < theirs
+
+
+@pytest.mark.parametrize("scene", [stall, power, packets])
+def test_holders_work_on_and_alone(new_stage, scene):
+    play_beside_etcd(new_stage, scene)

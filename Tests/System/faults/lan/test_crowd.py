@@ -7,13 +7,17 @@ import subprocess
 import time
 from pathlib import Path
 
+import pytest
 from harness import PATIENCE, expect, until
 from harness.servers import CLIENT_PORT
 from harness.team import POLLERS
-from jobs import COMMANDS, Job
-from scene import expect_health, start, verdict
-from stage import RENEWAL, Stage
 
+from .checks import expect_health, judge, start, verdict
+from .jobs import Job
+from .packages import FLOOD, install_flood
+from .stage import LIBRARIES, RENEWAL
+
+CLIENTS = 1000
 # The length of a phase, in periods of renewal.
 PERIODS = 6
 # The clients that arrive in one period. The next ones wait until these hold.
@@ -60,7 +64,7 @@ def overloaded(stage, seconds):
     """The benchmark's flood sends more than the nodes can do. It has no certificate."""
     stage.nodes.latchctl("access", "allow", "anonymous", "hold", "*", "--namespace", "bench")
     flood = stage.nodes.clients["flood"] = subprocess.Popen(
-        [stage.options.flood, f"-endpoints={stage.nodes.endpoints}", "-connections=192", "-rate=1000000", "-ttl=1h",
+        [FLOOD, f"-endpoints={stage.nodes.endpoints}", "-connections=192", "-rate=1000000", "-ttl=1h",
          f"-duration={seconds}s", "flood"], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
     expect("the flood begins", flood.stdout.readline())
     yield
@@ -103,52 +107,56 @@ def weigh(program):
         until(f"the weight of {program.name}", PATIENCE, is_accepted)
 
 
-def play(options, way):
+@pytest.mark.full
+@pytest.mark.isolated(before=install_flood)
+@pytest.mark.parametrize("way", ["list", "dnat"])
+def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
     # The nodes and the flood get one half of the cores, and the clients the other.
     cores = sorted(os.sched_getaffinity(0))
     own = cores[:len(cores) // 2] or cores
     os.sched_setaffinity(0, cores[len(cores) // 2:])
-    with Stage(options, 3, has_faulty_disks=True) as stage:
-        stage.client_cores = ["taskset", "-c", ",".join(map(str, own))]
-        stage.has_client_sessions = True
-        period, phases, failures = stage.period, [], []
-        for machine in stage.nodes.machines.values():
-            machine.set_rules("dials", f"""chain in {{
-                type filter hook input priority 0; ip saddr != 10.0.0.0/24 tcp dport {CLIENT_PORT} tcp flags == syn counter
-            }}""")
-        kinds = [kind for kind in options.kinds if kind not in COMMANDS for _ in range(SHARES.get(kind, 1))]
-        programs = stage.programs(way, kinds * math.ceil(options.crowd / IN_A_PROCESS / len(kinds)), stage.nodes.ids)
-        for program in programs:
-            weigh(program)
-        holders = [Job(programs[number % len(programs)], "holder") for number in range(options.crowd)]
-        for first in range(0, len(holders), ARRIVALS):
-            start(stage, holders[first:first + ARRIVALS], period)
-        # Each client has renewed, and has all its connections, before the count begins.
-        time.sleep(max(2 * period, COMPARISON + period))
-        expect_health(stage, holders)
-        stage.begin("all hold")
-        links_lost = stage.total(stage.nodes.ids, "latchd_peer_links_lost_total")
-        for phase, (most_renewals, most_tries) in LIMITS.items():
-            stage.tell("-", phase.__name__)
-            # Without the flood, the clients' handshakes may use the time that the nodes leave.
-            give_cores(programs, own if phase is overloaded else cores)
-            with phase(stage, PERIODS * period):
-                before = counts(stage)
-                time.sleep(PERIODS * period)
-                seconds, renewals, streams, calls, dials = (new - old for new, old in zip(counts(stage), before))
-            due = round(len(holders) * seconds / period)
-            # Each further call of a library that polls counts as a new stream.
-            pollers = sum(job.program.kind in POLLERS for job in holders)
-            calls_due = pollers * seconds / period
-            streams += max(0, calls - math.ceil(LIMITS[healthy][0] * calls_due))
-            if renewals > most_renewals * due or max(streams, dials) > most_tries * due:
-                failures.append(f"the {phase.__name__} cluster gets too much")
-            if renewals < due / 2 or calls < calls_due / 2:
-                failures.append(f"the {phase.__name__} cluster has counted too few renewals")
-            # A loss may come late, and the clients forget the slow round trips.
-            time.sleep(0 if phase in (healthy, paused) else stage.ttl)
-            phases.append([f"{way}, {phase.__name__}", due, renewals, streams, dials, sum(job.has_failed for job in holders)])
-        if lost := stage.total(stage.nodes.ids, "latchd_peer_links_lost_total") - links_lost:
-            failures.append(f"the nodes have lost {lost} links")
-        return {"verdicts": [verdict(stage, "crowd", job, not job.has_failed) for job in holders],
-                "stall": stage.stall, "phases": phases, "failure": "; ".join(failures)}
+    stage = new_stage(has_faulty_disks=True)
+    stage.client_cores = ["taskset", "-c", ",".join(map(str, own))]
+    stage.has_client_sessions = True
+    period, failures = stage.period, []
+    for machine in stage.nodes.machines.values():
+        machine.set_rules("dials", f"""chain in {{
+            type filter hook input priority 0; ip saddr != 10.0.0.0/24 tcp dport {CLIENT_PORT} tcp flags == syn counter
+        }}""")
+    kinds = [kind for kind in LIBRARIES for _ in range(SHARES.get(kind, 1))]
+    programs = stage.programs(way, kinds * math.ceil(CLIENTS / IN_A_PROCESS / len(kinds)), stage.nodes.ids)
+    for program in programs:
+        weigh(program)
+    holders = [Job(programs[number % len(programs)], "holder") for number in range(CLIENTS)]
+    for first in range(0, len(holders), ARRIVALS):
+        start(stage, holders[first:first + ARRIVALS], period)
+    # Each client has renewed, and has all its connections, before the count begins.
+    time.sleep(max(2 * period, COMPARISON + period))
+    expect_health(stage, holders)
+    stage.begin("all hold")
+    links_lost = stage.total(stage.nodes.ids, "latchd_peer_links_lost_total")
+    for phase, (most_renewals, most_tries) in LIMITS.items():
+        stage.tell("-", phase.__name__)
+        # Without the flood, the clients' handshakes may use the time that the nodes leave.
+        give_cores(programs, own if phase is overloaded else cores)
+        with phase(stage, PERIODS * period):
+            before = counts(stage)
+            time.sleep(PERIODS * period)
+            seconds, renewals, streams, calls, dials = (new - old for new, old in zip(counts(stage), before))
+        due = round(len(holders) * seconds / period)
+        # Each further call of a library that polls counts as a new stream.
+        pollers = sum(job.program.kind in POLLERS for job in holders)
+        calls_due = pollers * seconds / period
+        streams += max(0, calls - math.ceil(LIMITS[healthy][0] * calls_due))
+        if renewals > most_renewals * due or max(streams, dials) > most_tries * due:
+            failures.append(f"the {phase.__name__} cluster gets too much")
+        if renewals < due / 2 or calls < calls_due / 2:
+            failures.append(f"the {phase.__name__} cluster has counted too few renewals")
+        # A loss may come late, and the clients forget the slow round trips.
+        time.sleep(0 if phase in (healthy, paused) else stage.ttl)
+        stage.phases.append([f"{way}, {phase.__name__}", due, renewals, streams, dials, sum(job.has_failed for job in holders)])
+    if lost := stage.total(stage.nodes.ids, "latchd_peer_links_lost_total") - links_lost:
+        failures.append(f"the nodes have lost {lost} links")
+    stage.verdicts = [verdict(stage, "crowd", job, not job.has_failed) for job in holders]
+    assert not failures
+    judge(stage)

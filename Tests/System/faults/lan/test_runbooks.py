@@ -3,15 +3,22 @@ import contextlib
 import dataclasses
 import doctest
 import json
+import os
 import shlex
 import time
 import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 
-import pages
+import pytest
 from harness import PATIENCE, NoAnswer, expect, get, until
-from hosts import boot
-from reader import Reader
+from harness.network import must
+
+from . import pages
+from .hosts import ADDRESSES, Host, boot, control_groups, keep_up
+from .packages import CURRENT, RELEASED, install_debian, package
+from .reader import Reader
+
+pytestmark = pytest.mark.full
 
 MOST_COMMANDS = 10
 # Only the times change: 2 s for every `for`, 8 s for every window of minutes, and a scrape each second.
@@ -184,8 +191,12 @@ class Runbooks(Reader):
         self.fires("Rival")
         self.follow("Split brain")
 
+    def await_version(self, folder):
+        version = must("dpkg-deb", "--field", str(package(folder)), "Version").strip()
+        until(f"three nodes of {version}", PATIENCE, lambda: len(self.query(f'latchd_build_info{{version="{version}"}}')) == 3)
+
     def upgrade(self):
-        """A new cluster of 0.4 replaces the old one, so the store begins anew too."""
+        """A new cluster of the last release replaces the old one, so the store begins anew too."""
         self.destroy(1, 2, 3)
         boot(*self.nodes(1, 2, 3))
         installs = (f"scp -r node-{n} host{n}: && ssh host{n} {shlex.quote(INSTALL_RELEASED.format(n=n))}"
@@ -198,11 +209,21 @@ class Runbooks(Reader):
         self.obey("desk", "latchctl cert client")
         self.take(next(step for step in self.steps("Monitor with Prometheus") if "access allow" in step.command))
         self.run_job()
-        until("three nodes of 0.4", PATIENCE, lambda: len(self.query('latchd_build_info{version="0.4.0"}')) == 3)
+        self.await_version(RELEASED)
+        old_level = self.query('count_values("level", min(latchd_level))')[0]["level"]
         with self.holder():
-            self.follow("Upgrade", 1, 2)
-            self.obey("desk", "latchctl upgrade")
-        until("the new cluster version", PATIENCE, lambda: len(self.query("latchd_level == latchd_known_level > 4")) == 3)
+            *restarts, question = self.steps("Upgrade", 1)
+            for step in restarts:
+                self.take(step)
+            self.await_version(CURRENT)
+            # The page shows a release with a new cluster version. Any other release has nothing to finish.
+            if not (has_new_level := self.query(f"latchd_known_level > {old_level}")):
+                question.shown = self.steps("Upgrade", 2)[-1].shown
+            self.take(question)
+            self.follow("Upgrade", 2)
+            if has_new_level:
+                self.obey("desk", "latchctl upgrade")
+        until("the newest cluster version", PATIENCE, lambda: len(self.query("latchd_level == latchd_known_level")) == 3)
 
     def replace_a_node(self):
         with self.holder():
@@ -229,9 +250,29 @@ class Runbooks(Reader):
         expect("the restored cluster has forgotten the interval", not self.app.must(hourly, "alice"))
 
 
-def play(hosts, logs):
-    expect("pages.py misjudges its samples", not doctest.testmod(pages).failed)
-    books = Runbooks(hosts, logs)
+@pytest.fixture
+def hosts(network, stack, pytestconfig):
+    """The machines by their names. None runs yet."""
+    # systemd-nspawn keeps files there by the machine's name.
+    os.makedirs("/run/systemd/nspawn", exist_ok=True)
+    must("mount", "-t", "tmpfs", "lan", "/run/systemd/nspawn")
+    groups = stack.enter_context(control_groups())
+    hosts = {name: Host(network, name, groups) for name in ADDRESSES}
+    for host in hosts.values():
+        stack.callback(host.destroy)
+    if pytestconfig.getoption("by_hand", False):
+        keep_up(list(hosts.values()))
+    return hosts
+
+
+def test_the_judge_of_pages_refuses_bad_samples():
+    assert not doctest.testmod(pages, verbose=False).failed
+
+
+@pytest.mark.isolated(before=install_debian, as_root=True)
+def test_each_runbook_mends_its_trouble(hosts):
+    """Each runbook needs the machines as the one before has left them."""
+    books = Runbooks(hosts, CURRENT)
     try:
         for runbook in (books.getting_started, books.one_node_is_down, books.back_up, books.two_nodes_are_down,
                         books.rotate_certificates, books.lose_a_disk, books.lose_a_majority, books.split_brain,
@@ -242,8 +283,7 @@ def play(hosts, logs):
             books.await_health()
             print(f"{runbook.__name__.replace('_', ' '):20}{time.monotonic() - began:4.0f} s  token {books.token:<19}"
                   f"fired and cleared: {', '.join(books.fired) or '-'}", flush=True)
-        books.complaints += books.omissions()
     finally:
-        for complaint in books.complaints:
-            print(f"FAILED: {complaint}", flush=True)
-    return 1 if books.complaints else 0
+        print(*books.complaints, f"The story and the logs are in {CURRENT}", sep="\n")
+    assert not books.complaints
+    assert not books.omissions()
