@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Measures latchd beside etcd, ZooKeeper and its released version, and prints the report as Markdown.
 
+    export PYTHONPATH=Tests/System
     Tests/Tools/Bench/bench.py --bin .build/release --released FOLDER [PART ...]
     Tests/Tools/Bench/bench.py cycles --systems acquire,etcd --shapes own,10 --seconds 1 --rounds 1
     Tests/Tools/Bench/bench.py takeover --kinds python,run --kills 50

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Counts the work of a lock cycle and of a lone write. Fails if it exceeds budget.json.
 
-    Tests/Tools/Bench/counts.py FOLDER [--record]
+    PYTHONPATH=Tests/System Tests/Tools/Bench/counts.py FOLDER [--record]
 
 FOLDER has release builds of latchcount and latchd. README.md describes the counts.
 """

@@ -7,7 +7,8 @@ from contextlib import ExitStack
 from cycles import WAITS, Sample, median, rate_cell
 from harness import Failure, Servers
 from harness.servers import cpu_seconds
-from run import HERE, Run, figure, progress, python_with, ratio, running, table, verdict
+from harness.tools import python_with
+from run import HERE, Run, figure, progress, ratio, running, table, verdict
 
 # The title, the system and the environment of each library of pyload.py.
 LIBRARIES = {

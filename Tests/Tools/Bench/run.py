@@ -11,10 +11,11 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from harness import Etcd, Failure, Latchd, Servers, ZooKeeper
+from harness import RELEASES, ROOT, Etcd, Failure, Latchd, Servers, ZooKeeper
+from harness.tools import python_with
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-RELEASED = "0.4"
+RELEASED = f"0.{len(RELEASES)}"
 # The titles of the systems, by their names in --systems.
 SYSTEMS = {
     "acquire": "latchd", "etcd": "etcd", "zookeeper": "ZooKeeper", "spread": "latchd, all nodes",
@@ -103,8 +104,8 @@ class Run:
     @cached_property
     def lockload_binary(self) -> str:
         """Builds the Go program from Debian's packages, which are no modules."""
-        binary = os.path.normpath(os.path.join(HERE, "..", "..", "..", ".build", "lockload"))
-        go = os.path.join(HERE, "..", "..", "..", "Clients", "go", "debian-go")
+        binary = f"{ROOT}/.build/lockload"
+        go = f"{ROOT}/Clients/go/debian-go"
         subprocess.run([go, "build", "-o", binary], cwd=os.path.join(HERE, "lockload"), check=True)
         return binary
 
@@ -121,12 +122,6 @@ class Run:
     def compare(self, what: str, rate: float | None, released: float | None) -> None:
         if rate and released and rate < LEAST_SHARE * released:
             self.fault(f"{what}: {rate / released:.2f} of the rate of {RELEASED}, and {LEAST_SHARE} is the least")
-
-
-def python_with(name: str, *requirements: str) -> str:
-    """The interpreter of an environment with these packages."""
-    program = os.path.join(HERE, "..", "Python", "environment")
-    return subprocess.check_output([program, name, *requirements], text=True).strip()
 
 
 def progress(text: str) -> None:

@@ -5,6 +5,7 @@ Every session sends beats of its own, at a third of its TTL, evenly spread: as K
 or on one KeepAlive stream of latchd.v1 to each node. The HTTP/2 client is the little that this needs, so that the load
 costs less than the servers.
 
+    export PYTHONPATH=Tests/System
     python3 Tests/Tools/Bench/sessions.py --endpoints 127.0.0.1:7401,127.0.0.1:7402 --sessions 10000 --seconds 20
 
 Prints one line of JSON when all sessions are open, another at the end.

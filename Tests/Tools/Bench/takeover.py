@@ -30,10 +30,11 @@ from harness import (
     expect,
     until,
 )
-from harness.network import PATH, must
+from harness.network import must
 from harness.team import Runner, commands
+from harness.tools import python_with
 from postgres import Postgres
-from run import Run, figure, progress, python_with, table, verdict
+from run import Run, figure, progress, table, verdict
 
 GUARDED = {"swift": "Swift, guarded", "python": "Python, guarded", "go": "Go, guarded", "java": "Java, guarded"}
 WITH_GOAL = GUARDED | {"run": "`latchctl run`"}
@@ -44,6 +45,8 @@ SHORT_TTL, LONG_TTL = 10, 300
 GOAL_MEDIAN_MS, GOAL_LONGEST_MS = 50, 250
 # The seconds in which a new waiter's process comes to rest.
 REST = 0.2
+# Debian keeps these folders off the path of an ordinary user.
+PATH = f"{os.environ['PATH']}:/usr/sbin:/sbin"
 GO_WORKER = f"{ROOT}/.build-go/runner"
 numbers = itertools.count(1)
 

@@ -6,7 +6,7 @@ import (
 )
 
 // take waits for one lock, and keeps it: `take JOB LOCK`. It prints the record `begin` of
-// ../../Workers/README.md, with 0 as its time.
+// Tests/System/workers/README.md, with 0 as its time.
 func take() {
 	job, lock := flag.Arg(1), flag.Arg(2)
 	holder, err := systems[*system](endpoint(0)).newClient(job)
