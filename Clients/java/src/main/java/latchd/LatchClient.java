@@ -249,7 +249,8 @@ public final class LatchClient implements Closeable {
 
     /**
      * Closes the client, and waits without a limit until the blocks and elections of other threads have released. Call
-     * it in a shutdown hook, so that the next holder need not wait for the TTL.
+     * it in a shutdown hook, so that the next holder need not wait for the TTL. The close ends all grants, so a
+     * running block counts as a failure even if it ends well.
      */
     public void closeAndWait() {
         close(Clock.NEVER);

@@ -138,6 +138,9 @@ public final class LeaderLatch implements Closeable {
     /**
      * Like {@link #isLeader}, but after true the release waits for this thread: while the grant is valid, and for one
      * TTL more. Ask it between the steps of the work. Prefer {@link #runIfLeader}, which sees the end of the work.
+     *
+     * <p><b>After false, this thread's work counts as ended</b>, even if it began with {@link #await}. The next holder
+     * may then begin at once. So use {@link #isLeader} in a log line.
      */
     public boolean hasLeadership() {
         return grant().isPresent();
