@@ -1,24 +1,20 @@
-#!/usr/bin/env python3
 """Types the runbook "Monitor with Prometheus" in a private network, causes trouble, and counts the notifications.
 
-    notifications.py FOLDER_OF_THE_PROGRAMS
-
-Only the folders and the times differ from the runbook, and this program stands in for apt and systemd.
+Only the folders and the times differ from the runbook, and this test stands in for apt and systemd.
 """
 import http.server
 import json
-import os
 import re
 import subprocess
-import sys
 import urllib.parse
 from pathlib import Path
 
-import pages
+import pytest
+from faults.lan import pages
+from faults.lan.reader import REPEATED
 from harness import CALM_RAFT, PATIENCE, ROOT, Latchd, expect, until
-from harness.network import Machine, Network, isolation
+from harness.network import Machine
 from harness.relay import in_thread
-from reader import REPEATED
 
 # The options that move each service into the folder.
 SERVICES = {"prometheus": "--config.file=etc/prometheus/prometheus.yml --storage.tsdb.path=samples",
@@ -79,10 +75,17 @@ class Desk:
         heard = self.webhook.heard
         until(f"{news}", PATIENCE, lambda: len(heard) >= len(self.wanted))
         expect(f"the notifications are {heard}, and not {self.wanted}", sorted(heard) == sorted(self.wanted))
-        print(*news, sep="\n", flush=True)
 
 
-def play(desk):
+@pytest.fixture
+def desk(programs, network):
+    machines = [Machine(network, f"10.0.0.1{n}") for n in (1, 2, 3)]
+    with Latchd(programs, machines, settings=CALM_RAFT, is_secure=True) as nodes:
+        yield Desk(nodes)
+
+
+@pytest.mark.full
+def test_each_trouble_gives_one_notification(desk):
     desk.type("mkdir full; mount -t tmpfs -o size=64k full full; head -c 64k /dev/zero > full/old")
     expect("the backup fails", "cannot be written" in desk.type("! latchctl backup full/new.latch"))
     for block in pages.read("Runbooks.md", (ROOT / "Docs/Runbooks.md").read_text())["Monitor with Prometheus"]:
@@ -106,18 +109,3 @@ def play(desk):
     loop.wait(PATIENCE)
     desk.nodes.hold("service", "mended")
     desk.hears("resolved service")
-
-
-def main():
-    expect(__doc__, len(sys.argv) == 2)
-    if os.getpid() != 1:
-        os.execvp("env", [*isolation(), sys.executable, *sys.argv])
-    network = Network()
-    machines = [Machine(network, f"10.0.0.1{n}") for n in (1, 2, 3)]
-    with Latchd(sys.argv[1], machines, settings=CALM_RAFT, is_secure=True) as nodes:
-        play(Desk(nodes))
-    print("Each trouble gave one notification.")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,19 +1,18 @@
-#!/usr/bin/env python3
 """Alerts and dashboard of Config/monitoring on a real Prometheus that scrapes three real nodes.
-
-    alerts.py --bin DIRECTORY
 
 Every expression of every alert and panel must give numbers, no alert may fire on a cluster that is well,
 and the alerts on leaders, quorum and nodes must fire when nodes are killed, and end when they are back.
 The alert on jobs must fire once for each violation, stay while nodes are killed, and end with the violation.
 Only in a copy, scrapes come every second and `for` is short.
 """
-import argparse, json, os, re, shutil, subprocess, tempfile, urllib.parse
+import json, re, subprocess, urllib.parse
 
-from harness import Latchd, expect, get, until
+import pytest
+from harness import ROOT, Latchd, expect, get, until
 from harness import free_ports
 
-MONITORING = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../Config/monitoring")
+pytestmark = pytest.mark.full
+MONITORING = ROOT / "Config/monitoring"
 MISSED = 'report "a\\b",x="1"} {{ . }} ü'
 VIOLATIONS = [("backup", "hung"), (MISSED, "late"), ("scheduler", "vacant")]
 
@@ -29,10 +28,8 @@ def promtool(*words, **more):
 
 
 class Prometheus:
-    """Use it in a `with`."""
-
-    def __init__(self, cluster):
-        self.folder = tempfile.mkdtemp(prefix="prometheus-")
+    def __init__(self, cluster, folder):
+        self.folder = folder
         self.address = f"127.0.0.1:{free_ports(1)[0]}"
         rules, shortened = re.subn(r"(?m)^( +for:) \S+$", r"\1 2s", text_of("alerts.yaml"))
         settings, paced = re.subn(r"(?m)_interval: \S+$", "_interval: 1s", text_of("prometheus.yaml"))
@@ -47,20 +44,6 @@ class Prometheus:
         for name, text in [("alerts.yaml", rules), ("prometheus.yaml", settings)]:
             with open(f"{self.folder}/{name}", "w") as file:
                 file.write(text)
-
-    def __enter__(self):
-        log = open(f"{self.folder}/log", "w")
-        self.process = subprocess.Popen(
-            ["prometheus", f"--config.file={self.folder}/prometheus.yaml",
-             f"--storage.tsdb.path={self.folder}/data", f"--web.listen-address={self.address}"],
-            stdout=log, stderr=log)
-        until("Prometheus", 30, lambda: get(f"http://{self.address}/-/ready")[0] == 200)
-        return self
-
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
-        shutil.rmtree(self.folder, ignore_errors=True)
 
     def ask(self, path, **query):
         status, text = get(f"http://{self.address}/api/v1/{path}?{urllib.parse.urlencode(query)}")
@@ -146,70 +129,74 @@ def mend_jobs(cluster, prometheus):
         return not prometheus.violations()
 
     until("the end of the alerts on jobs", 30, is_well)
-    print("ends:  LatchdJobViolated")
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", required=True)
-    options = parser.parse_args()
-    promtool("check", "config", "--syntax-only", "prometheus.yaml")
-    cluster = Latchd(options.bin)
+@pytest.fixture
+def cluster(programs, stack):
     # Only a node with certificates has metrics about them.
-    cluster.is_secure = True
-    with cluster, Prometheus(cluster) as prometheus:
-        until("scrapes", 20, lambda: prometheus.values('up{job="latchd"}') == ["1"] * 3)
-        provoke_everything(cluster)
-        until("the alert for no backup", 30, lambda: ("LatchdBackupOld", None) in prometheus.firing())
-        subprocess.run([f"{cluster.programs}/latchctl", "backup", f"{cluster.folder}/copy.latch", "--endpoints", cluster.endpoints],
-                       env=cluster.environment(), stdout=subprocess.DEVNULL, check=True)
-        until("its end", 30, lambda: ("LatchdBackupOld", None) not in prometheus.firing())
-        expect(f"no alert on a cluster that is well: {prometheus.firing()}", not prometheus.firing())
-
-        def fires(*alerts):
-            until(f"{alerts}", 30, lambda: prometheus.firing() >= set(alerts))
-            print("fires:", *(f"{name} {instance or ''}" for name, instance in sorted(alerts, key=str)))
-
-        def ends(*names):
-            until(f"the end of {names}", 30, lambda: not {name for name, _ in prometheus.firing()} & set(names))
-            print("ends: ", *names)
-
-        first = until("a leader", 10, cluster.leader)
-        second, last = [n for n in cluster.ids if n != first]
-        violate_jobs(cluster)
-        cluster.kill(first)
-        fires(("LatchdNodeDown", str(first)))
-        ends("LatchdNoLeader", "LatchdNoQuorum", "LatchdNodeNotReady")
-        until(f"{VIOLATIONS}", 60, lambda: [one[:2] for one in prometheus.violations()] == VIOLATIONS)
-        violations = prometheus.violations()
-        print("fires: LatchdJobViolated", *VIOLATIONS)
-        for n in (second, last):
-            promtool("check", "metrics", input=cluster.page(n, "metrics"))
-        for expression, name in expressions(prometheus).items():
-            until(f"a number for {name}: {expression}", 40, lambda: prometheus.values(expression))
-        print(f"{len(expressions(prometheus))} expressions of alerts and panels give numbers.")
-        cluster.kill(second)
-        until("no verdict of a node that is alone", 30, lambda: not prometheus.values("latchd_job_violated"))
-        fires(("LatchdNoLeader", None), ("LatchdNoQuorum", None), ("LatchdNodeNotReady", cluster.site[last]),
-              ("LatchdNodeDown", str(first)), ("LatchdNodeDown", str(second)))
-        cluster.kill(last)
-        fires(("LatchdNoLeader", None))
-        for n in cluster.ids:
-            cluster.start(n)
-        ends("LatchdNoLeader", "LatchdNoQuorum", "LatchdNodeNotReady", "LatchdNodeDown")
-        for _ in range(5):
-            gone = until("a leader", 20, cluster.leader)
-            cluster.kill(gone)
-            until("the next leader", 20, lambda: cluster.leader() not in (0, gone))
-            cluster.start(gone)
-            until("its return", 20, lambda: cluster.is_ready(gone))
-        fires(("LatchdFlappingLeader", None))
-        expect(f"no alert on jobs ended, began anew or came twice: {violations} {prometheus.violations()}",
-               prometheus.violations() == violations)
-        cluster.kill(until("a leader", 20, cluster.leader))
-        mend_jobs(cluster, prometheus)
-    print("Alerts and dashboard are fit for what the nodes tell.")
+    return stack.enter_context(Latchd(programs, is_secure=True))
 
 
-if __name__ == "__main__":
-    main()
+@pytest.fixture
+def prometheus(cluster, tmp_path, stack):
+    server = Prometheus(cluster, tmp_path)
+    process = stack.enter_context(subprocess.Popen(
+        ["prometheus", f"--config.file={tmp_path}/prometheus.yaml",
+         f"--storage.tsdb.path={tmp_path}/data", f"--web.listen-address={server.address}"]))
+    stack.callback(process.kill)
+    until("Prometheus", 30, lambda: get(f"http://{server.address}/-/ready")[0] == 200)
+    return server
+
+
+def test_promtool_accepts_the_configuration():
+    promtool("check", "config", "--syntax-only", "prometheus.yaml")
+
+
+def test_alerts_fire_and_end_while_nodes_are_killed(cluster, prometheus):
+    until("scrapes", 20, lambda: prometheus.values('up{job="latchd"}') == ["1"] * 3)
+    provoke_everything(cluster)
+    until("the alert for no backup", 30, lambda: ("LatchdBackupOld", None) in prometheus.firing())
+    subprocess.run([f"{cluster.programs}/latchctl", "backup", f"{cluster.folder}/copy.latch", "--endpoints", cluster.endpoints],
+                   env=cluster.environment(), stdout=subprocess.DEVNULL, check=True)
+    until("its end", 30, lambda: ("LatchdBackupOld", None) not in prometheus.firing())
+    expect(f"no alert on a cluster that is well: {prometheus.firing()}", not prometheus.firing())
+
+    def fires(*alerts):
+        until(f"{alerts}", 30, lambda: prometheus.firing() >= set(alerts))
+
+    def ends(*names):
+        until(f"the end of {names}", 30, lambda: not {name for name, _ in prometheus.firing()} & set(names))
+
+    first = until("a leader", 10, cluster.leader)
+    second, last = [n for n in cluster.ids if n != first]
+    violate_jobs(cluster)
+    cluster.kill(first)
+    fires(("LatchdNodeDown", str(first)))
+    ends("LatchdNoLeader", "LatchdNoQuorum", "LatchdNodeNotReady")
+    until(f"{VIOLATIONS}", 60, lambda: [one[:2] for one in prometheus.violations()] == VIOLATIONS)
+    violations = prometheus.violations()
+    for n in (second, last):
+        promtool("check", "metrics", input=cluster.page(n, "metrics"))
+    for expression, name in expressions(prometheus).items():
+        until(f"a number for {name}: {expression}", 40, lambda: prometheus.values(expression))
+    expect("all rules are still evaluated", expressions(prometheus))
+    cluster.kill(second)
+    until("no verdict of a node that is alone", 30, lambda: not prometheus.values("latchd_job_violated"))
+    fires(("LatchdNoLeader", None), ("LatchdNoQuorum", None), ("LatchdNodeNotReady", cluster.site[last]),
+          ("LatchdNodeDown", str(first)), ("LatchdNodeDown", str(second)))
+    cluster.kill(last)
+    fires(("LatchdNoLeader", None))
+    for n in cluster.ids:
+        cluster.start(n)
+    ends("LatchdNoLeader", "LatchdNoQuorum", "LatchdNodeNotReady", "LatchdNodeDown")
+    for _ in range(5):
+        gone = until("a leader", 20, cluster.leader)
+        cluster.kill(gone)
+        until("the next leader", 20, lambda: cluster.leader() not in (0, gone))
+        cluster.start(gone)
+        until("its return", 20, lambda: cluster.is_ready(gone))
+    fires(("LatchdFlappingLeader", None))
+    expect(f"no alert on jobs ended, began anew or came twice: {violations} {prometheus.violations()}",
+           prometheus.violations() == violations)
+    cluster.kill(until("a leader", 20, cluster.leader))
+    mend_jobs(cluster, prometheus)

@@ -1,9 +1,11 @@
 """Health, members, upgrades, backups and recovery."""
+import re
 import time
 
-from harness import PATIENCE, Latchd, Relay, calm_nodes, expect, until
+from harness import PATIENCE, ROOT, Latchd, Relay, calm_nodes, expect, until
 from harness.asking import call
-from table import Way, row
+
+from .table import Way, row
 
 DOCTOR = "latchctl doctor --samples 1 --ttl 10m"
 SERVING = 1
@@ -22,7 +24,7 @@ def grpc_health(nodes, node):
 
 
 @row("latchctl backup", "a backup is stored", Way.LAST)
-def backup_that_is_not_stored(stage):
+def test_backup_that_is_not_stored(stage):
     nodes = stage.use(calm_nodes(stage.programs, is_secure=False, count=1))
     for line, status in ("/dev/full", 1), ("/dev/null", 0), ("- | dd bs=1 count=1 of=first", 141):
         stage.type(f"set -o pipefail; latchctl backup --timeout 1m {line}", status)
@@ -30,7 +32,7 @@ def backup_that_is_not_stored(stage):
     stage.type("mkfifo unread; exec 3<> unread; latchctl backup - >&3", says="does not count")
     expect("an unread pipe does not count", backup_time(nodes) == 0)
     relay = Relay([nodes.client[1]])
-    stage.callback(relay.close)
+    stage.stack.callback(relay.close)
     stage.type(f"latchctl backup - --endpoints {relay.endpoints} | cat > piped", says="cannot see whether")
     until("the backup in the metric", PATIENCE, lambda: backup_time(nodes))
     stage.call("Cluster/ConfirmBackup", stateTimeMs=str(2**63))
@@ -39,7 +41,7 @@ def backup_that_is_not_stored(stage):
 
 @row("latchctl status, latchctl members list, latchctl members remove, latchctl upgrade, latchctl doctor, latchctl backup, "
      "/readyz, grpc.health", "the nodes work, and their state is new", Way.SILENT)
-def silent_nodes(stage):
+def test_silent_nodes(stage):
     nodes = stage.use(calm_nodes(stage.programs, is_secure=False))
     first = nodes.follower()
     last, second = (node for node in nodes.ids if node != first)
@@ -65,7 +67,7 @@ def silent_nodes(stage):
 
 
 @row("latchctl members remove, latchctl members size", "the cluster has the wanted members", Way.NAME)
-def members_that_do_not_exist(stage):
+def test_members_that_do_not_exist(stage):
     stage.type("latchctl members remove 9", 1)
     stage.type("latchctl members remove 9 --if-member", says="no member")
     stage.type("latchctl members remove 1 --if-member", 1)
@@ -74,7 +76,7 @@ def members_that_do_not_exist(stage):
 
 
 @row("latchctl members ok-to-stop, latchctl members wait", "the named node may stop, or is back", Way.NAME)
-def question_about_no_member(stage):
+def test_question_about_no_member(stage):
     stage.type("latchctl members wait 1", says="works as voter")
     stage.type("latchctl members wait 9 --wait 1ms", 3)
     stage.type("latchctl members ok-to-stop 9", 3, "Not a member")
@@ -82,7 +84,7 @@ def question_about_no_member(stage):
 
 
 @row("latchctl members ok-to-stop, latchctl members wait, /readyz", "the next node may stop", Way.SILENT)
-def two_disks_in_turn(stage):
+def test_two_disks_in_turn(stage):
     nodes = stage.use(calm_nodes(stage.programs))
     ask = f"LATCHCTL_TLS={nodes.folder}/node-1 latchctl members"
     first, second = nodes.follower(), nodes.await_leader()
@@ -105,7 +107,7 @@ def two_disks_in_turn(stage):
 
 
 @row("/livez", "the process answers", Way.SILENT)
-def frozen_node(stage):
+def test_frozen_node(stage):
     nodes = stage.use(Latchd(stage.programs, 1))
     until("life", PATIENCE, lambda: nodes.page(1, "livez"))
     nodes.freeze(1)
@@ -113,7 +115,7 @@ def frozen_node(stage):
 
 
 @row("latchd, latchd verify, latchd restore, latchd recover", "the node has the whole state", Way.CUT)
-def cut_backup_and_lost_data(stage):
+def test_cut_backup_and_lost_data(stage):
     nodes = stage.use(Latchd(stage.programs, 1))
     file = f"--config {nodes.file(1)}"
     stage.type("latchctl backup whole && head -c -1 whole > cut && latchd verify whole", says="sound")
@@ -125,3 +127,14 @@ def cut_backup_and_lost_data(stage):
     for line in "latchd verify .", f"latchd {file}", f"latchd recover --yes {file}", f"latchd restore cut {file}":
         stage.type(f"! {line}")
     stage.type(f"latchd restore whole {file} && latchd verify {nodes.data(1)}", says="sound")
+
+
+@row("LatchdDiskSlow, LatchdCallsSlow, LatchdFailoverGap", "nothing takes too long", Way.CUT)
+def test_alert_beyond_the_buckets(stage):
+    """A quantile never exceeds the last finite bucket."""
+    metrics = until("metrics", PATIENCE, lambda: "latchd_raft_term" in (text := stage.nodes.page(1, "metrics")) and text)
+    limits = re.findall(r"(\w+_bucket)[^>]+> ([\d.]+)", (ROOT / "Config/monitoring/alerts.yaml").read_text())
+    expect(f"three alerts have quantiles: {limits}", len(limits) == 3)
+    for name, limit in limits:
+        last = max(map(float, re.findall(name + r'\{.*le="(\d[^"]*)"', metrics)))
+        expect(f"{name} ends at {last}, and its alert begins above {limit}", last > float(limit))

@@ -1,9 +1,13 @@
 """The badges and lists of the page, in a browser."""
 import contextlib
 
+import pytest
+from cli.greens.table import Way, row
 from harness import PATIENCE, ROOT, calm_nodes, expect, until
-from StatusSite.browser import Browser
-from table import Way, row
+
+from .browser import Browser
+
+pytestmark = pytest.mark.full
 
 
 @contextlib.contextmanager
@@ -17,8 +21,8 @@ def shows(tab, selector, words):
     until(f"{words!r} in {selector}", PATIENCE, lambda: words in tab.text(selector))
 
 
-@row("the page's lanes, the page's jobs", "the jobs that I do not see are well", Way.PART, is_for_site=True)
-def page_of_a_hung_job(stage):
+@row("the page's lanes, the page's jobs", "the jobs that I do not see are well", Way.PART)
+def test_page_of_a_hung_job(stage):
     """Leaves a picture in .build."""
     nodes = stage.use(calm_nodes(stage.programs, is_secure=False, count=1))
     stage.join("vacuum", "cron-2")
@@ -34,8 +38,8 @@ def page_of_a_hung_job(stage):
         until("a known name", PATIENCE, lambda: tab.texts("#jobs .latch") == ["vacuum"])
 
 
-@row("the page's badge, the page's jobs", "all nodes and jobs are well", Way.SILENT, is_for_site=True)
-def page_of_silent_nodes(stage):
+@row("the page's badge, the page's jobs", "all nodes and jobs are well", Way.SILENT)
+def test_page_of_silent_nodes(stage):
     nodes = stage.use(calm_nodes(stage.programs, is_secure=False))
     with page_of(nodes) as tab:
         shows(tab, "body:has(#attention[hidden]) #verdict.good", "ready")

@@ -1,22 +1,21 @@
-#!/usr/bin/env python3
 """The status page in a real browser, on three real nodes, while nodes are killed and come back.
 
-    page.py --bin DIRECTORY [--out DIRECTORY]
-
---bin has latchd and latchctl. The pages of all three nodes stay open from the first step to the last and
-are never loaded again: on a desktop, on a phone, light and dark. --out keeps photographs of every step.
-Ends with 1 at the first thing that is not as it should be.
+The pages of all three nodes stay open from the first scene to the last and are never loaded again: on a desktop, on a
+phone, light and dark. So a scene that is selected alone plays the earlier ones first.
 """
-import argparse, json, os, re, subprocess
+import json, re, subprocess
 from urllib.parse import quote
 
-from browser import Browser
+import pytest
 from harness import Latchd, expect, until
+
+from .browser import Browser
 
 EVIL = "<img/src=x/onerror=document.title='owned'>"
 LONG = "a-name-that-is-far-too-long-for-any-column-" + "x" * 90
 ODD = "a+b & c=d#e?f/%41 ü"
 LATCHES = 7
+SCENES = ("search", "addresses", "ledger", "pointing", "ends", "selection", "outage", "sameness", "jobs", "shutdown")
 
 
 def lane(name):
@@ -29,8 +28,8 @@ def count(tab, selector):
 
 
 class Story:
-    def __init__(self, cluster, browser, out):
-        self.cluster, self.browser, self.out, self.step = cluster, browser, out, 0
+    def __init__(self, cluster, browser):
+        self.cluster, self.browser, self.begun, self.passed = cluster, browser, 0, 0
         self.tabs = {
             1: browser.open(cluster.url(1), 1280, 1000),
             2: browser.open(cluster.url(2), 390, 844, is_dark=True),
@@ -44,15 +43,12 @@ class Story:
     def all(self):
         return [*self.tabs.values(), self.dark]
 
-    def photograph(self, name):
-        """Checks that no text overflows and that no page was loaded again. Takes a picture of each page."""
-        self.step += 1
-        for n, tab in [*self.tabs.items(), ("1-dark", self.dark)]:
+    def check_pages(self, name):
+        """Checks that no text overflows and that no page was loaded again."""
+        for tab in self.all():
             expect(f"the page was not loaded again ({name})", tab.run("window.wasLoadedOnce === true"))
             wide = tab.run("document.documentElement.scrollWidth")
             expect(f"nothing is wider than the page of {tab.width} ({name}): {wide}", wide <= tab.width)
-            if self.out:
-                tab.photograph(f"{self.out}/{self.step}-{name}-node{n}.png")
 
     def names(self, tab):
         return tab.texts("#lanes .latch .name")
@@ -81,7 +77,7 @@ class Story:
             until("the latch of that holder", 10, lambda: names() == ["nightly-report"])
             tab.type("#search", "no-such")
             until("word of no hit", 10, lambda: "No latch has “no-such”" in tab.text("#summary"))
-        self.photograph("search")
+        self.check_pages("search")
         for tab in (self.tabs[1], self.tabs[2]):
             tab.type("#search", "")
             until("all latches again", 10, lambda: len(self.names(tab)) == LATCHES)
@@ -118,7 +114,7 @@ class Story:
             expect("the overlap is at the beginning of the next term", "overlap up to" in tab.text("#terms .began")
                    and "overlap" not in "".join(tab.texts("#terms .ended")))
             expect("both are drawn", count(tab, "#lanes .overlap") == count(tab, "#lanes .forced") == 1)
-        self.photograph("ledger")
+        self.check_pages("ledger")
         address = self.tabs[1].run("[...document.querySelectorAll('#terms a')][1].hash")
         self.visit(2, address, lambda other: other.texts("#terms .marked .holder .name") == ["host-b"])
         for tab in self.tabs.values():
@@ -142,7 +138,7 @@ class Story:
         until("the link in the tip", 5, lambda: tab.run("document.activeElement.innerText") == "Open this term")
         self.tabs[2].click(bars)
         until("the tip after a tap", 5, lambda: "host-a held" in self.tabs[2].text("#tip"))
-        self.photograph("tip")
+        self.check_pages("tip")
         tab.press("Escape", 27)
         self.tabs[2].click("#title")
         until("no tips", 5, lambda: count(tab, "#tip[hidden]") == count(self.tabs[2], "#tip[hidden]") == 1)
@@ -175,7 +171,7 @@ class Story:
                 expect(f"the changes tell {words}: {tab.text('#changes')}", words in tab.text("#changes"))
             for words in ("host-b was evicted", "worker-7 expired", "inner failed with exit status 3"):
                 expect(f"the bad ends tell {words}: {tab.text('#incidents')}", words in tab.text("#incidents"))
-        self.photograph("ends")
+        self.check_pages("ends")
         self.visit(3, "#latch=pool", lambda other: "59 min" in other.text("#facts") and "skips" in other.text("#facts"))
         log = self.cluster.output(1)
         for line in (r"latch has a new holder cause=evicted .*holder=host-c .*overlap_ms=\d+ previous=host-b ",
@@ -190,7 +186,7 @@ class Story:
         expect("the elections are drawn", count(self.tabs[1], "#leaders .term") >= 3
                and count(self.tabs[1], "#grid .election") >= 2)
         expect("the time without a quorum is marked", count(self.tabs[1], "#leaders .gap") >= 1)
-        self.photograph("sameness")
+        self.check_pages("sameness")
 
     def jobs(self):
         """Checks that violations stand first, and that a pause tells who, why and since when."""
@@ -211,7 +207,7 @@ class Story:
             until("a waiter without a holder", 20, lambda: re.fullmatch(r"no holder\s+· paused\s+· 1 waiting", tab.text(lane("import") + " .now")))
             expect("a pause is no term", count(tab, lane("import") + " .halt") == 1 and count(tab, lane("import") + " .term") == 0)
             expect("violated lanes come first", self.names(tab)[:2] == ["pool", "vacuum"])
-        self.photograph("jobs")
+        self.check_pages("jobs")
         self.visit(2, "#latch=scheduler", lambda other: re.search(r"(?s)vacant: .*at most 1.0 s.*does not exist", other.text("#facts")))
         self.visit(2, "#latch=import", lambda other: re.search(r"(?s)since .*<img.*held by\s+nobody\s+in line\s+patient", other.text("#facts")))
         self.latchctl("resume", "import")
@@ -249,7 +245,7 @@ class Story:
         expect("it says whose page it is", f"node {n}, which serves this page, does not answer"
                in tab.text("#source"))
         expect("what it said stays", self.names(tab) == before)
-        self.photograph(f"node{n}-killed")
+        self.check_pages(f"node{n}-killed")
 
     def restart(self, n, up):
         self.cluster.start(n)
@@ -258,15 +254,9 @@ class Story:
             until("recovery without a reload", 20, lambda: tab.text("#verdict") == "ready")
             until("that it is as of now", 10, lambda: not tab.run("document.body.classList.contains('stale')"))
             until("the link", 10, lambda: f"node {n} is not" not in tab.text("#others"))
-        self.photograph(f"node{n}-is-back")
+        self.check_pages(f"node{n}-is-back")
 
-    def run(self):
-        self.search()
-        self.addresses()
-        self.ledger()
-        self.pointing()
-        self.ends()
-        self.selection()
+    def outage(self):
         first = until("a leader", 10, self.cluster.leader)
         last, second = [n for n in self.cluster.ids if n != first]
         self.kill(first, [last, second], "ready")
@@ -286,8 +276,8 @@ class Story:
         self.restart(first, self.cluster.ids)
         for tab in self.tabs.values():
             until("nobody is missing", 10, lambda: " is not " not in tab.text("#others"))
-        self.sameness()
-        self.jobs()
+
+    def shutdown(self):
         for n in self.cluster.ids:
             code, complaints = self.cluster.stop(n)
             expect(f"node {n} stops cleanly, its page open: {code} {complaints}", (code, complaints) == (0, []))
@@ -295,26 +285,25 @@ class Story:
             until("no answer", 10, lambda: tab.text("#verdict") == "no answer")
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", required=True)
-    parser.add_argument("--out")
-    options = parser.parse_args()
-    if options.out:
-        os.makedirs(options.out, exist_ok=True)
-    cluster = Latchd(options.bin)
-    cluster.settings = "log: {holders: true}\n"
-    with cluster, Browser() as browser:
+@pytest.fixture(scope="module")
+def story(programs):
+    with Latchd(programs, settings="log: {holders: true}\n") as cluster, Browser() as browser:
         for name, participant in [
             ("payments-primary", "host-a"), ("payments-primary", "host-b"), ("payments-primary", "host-c"),
             ("nightly-report", "cron-1"), ("shard-01", "worker-7"), ("shard-02", "worker-9"),
             (EVIL, "<script>document.title='owned'</script>"), (LONG, "zürich-\u202etxt"), (ODD, "odd"),
         ]:
             cluster.hold(name, participant)
-        Story(cluster, browser, options.out).run()
-        expect(f"the page's script never failed: {json.dumps(browser.errors)}", browser.errors == [])
-    print("The page keeps showing, says what is missing, and recovers.")
+        yield Story(cluster, browser)
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.full
+@pytest.mark.parametrize("scene", SCENES)
+def test_page(story, scene):
+    if story.begun > story.passed:
+        pytest.skip(f"the scene {SCENES[story.passed]} has failed")
+    for name in SCENES[story.passed:SCENES.index(scene) + 1]:
+        story.begun += 1
+        getattr(story, name)()
+        assert story.browser.errors == []
+        story.passed += 1

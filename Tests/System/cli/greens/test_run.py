@@ -5,7 +5,8 @@ import signal
 from pathlib import Path
 
 from harness import PATIENCE, calm_nodes, expect, until
-from table import Way, row
+
+from .table import Way, row
 
 RUN = "exec env --default-signal latchctl run --quiet --ttl 10m"
 
@@ -51,7 +52,7 @@ def ended(process, status=0):
 
 
 @row("latchctl run", "all work of the command is done", Way.PART)
-def run_with_leftovers(stage):
+def test_run_with_leftovers(stage):
     for script in "{ sleep 600; :; } &", "setsid -f sleep 600":
         stage.type(f"{RUN} run-upload -- sh -c '{script}'", says="ending them: s")
     # A busy machine can hold the logger up.
@@ -60,7 +61,7 @@ def run_with_leftovers(stage):
 
 
 @row("latchctl run", "the job came to its own end", Way.OTHER)
-def run_that_is_told_to_end(stage):
+def test_run_that_is_told_to_end(stage):
     for word in "TERM", "INT", "HUP", "QUIT":
         name = f"run-{word}"
         process, *_ = working(stage, name, f"--also {name}-too", f'ulimit -c 0; trap "exit 0" {word}')
@@ -70,7 +71,7 @@ def run_that_is_told_to_end(stage):
 
 
 @row("latchctl run", "the job came to its own end", Way.SILENT)
-def run_that_hears_its_signal_last(stage):
+def test_run_that_hears_its_signal_last(stage):
     """A terminal or a service manager signals all processes."""
     process, job, guard = working(stage, "run-unit", first='trap "exit 0" TERM')
     for pid in guard, job:
@@ -83,7 +84,7 @@ def run_that_hears_its_signal_last(stage):
 
 
 @row("latchctl run", "the cluster knows the result", Way.SILENT)
-def run_that_ends_in_an_outage(stage):
+def test_run_that_ends_in_an_outage(stage):
     nodes = stage.use(calm_nodes(stage.programs, is_secure=False, count=1))
     jobs = {name: working(stage, name, "--timeout 2s --wait 1m", status=status)
             for name, status in (("good", 0), ("impatient", 0), ("bad", 3))}
@@ -99,7 +100,7 @@ def run_that_ends_in_an_outage(stage):
 
 
 @row("latchctl run", "the cluster knows the result", Way.LAST)
-def run_that_releases_too_late(stage):
+def test_run_that_releases_too_late(stage):
     # The child delays the release until the lease has ended.
     child = '(trap ": > left" TERM; : > trapped; while :; do sleep 0.1; done) & until [ -e trapped ]; do sleep 0.1; done'
     process = stage.start(f"{RUN} --ttl 5s --retry run-late -- sh -c '{child}'")
@@ -111,7 +112,7 @@ def run_that_releases_too_late(stage):
 
 
 @row("latchctl run", "the job was repeated, and the next night has its own run", Way.OTHER)
-def run_by_hand(stage):
+def test_run_by_hand(stage):
     night = f"{RUN} --no-preempt --if-free --min-interval 23h -E 0 run-night"
     for line, output in (f"{night} --extra", "ran\n"), (f"{RUN} --extra --shared run-night", "ran\n"), (night, "ran\n"), \
             (night, ""), (f"{night} --extra", "ran\n"):
@@ -121,7 +122,7 @@ def run_by_hand(stage):
 
 
 @row("latchctl run", "the stopped server has finished its task", Way.PART)
-def run_of_a_server(stage):
+def test_run_of_a_server(stage):
     for name, options in ("run-group", ""), ("run-mixed", "--kill-mode mixed"):
         task = f"(: > {name}.task; until [ -e {name}.told ]; do sleep 0.1; done; echo finished) &"
         process, *_ = working(stage, name, options, f'{task} trap ": > {name}.told; wait; exit 0" TERM')
@@ -131,7 +132,7 @@ def run_of_a_server(stage):
 
 
 @row("latchctl guard", "the guarded job has succeeded", Way.LAST)
-def guard_of_a_holder_that_vanishes(stage):
+def test_guard_of_a_holder_that_vanishes(stage):
     (stage.folder / "job.py").write_text(
         "import os, socket, sys\nguard = socket.socket(socket.AF_UNIX)\nguard.connect(os.environ['LATCHD_GUARD'])\n"
         "guard.sendall(f'{os.getpid()} {sys.argv[1]}\\n'.encode())\nprint(guard.recv(100))\n")

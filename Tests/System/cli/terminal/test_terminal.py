@@ -1,18 +1,12 @@
-#!/usr/bin/env python3
-"""Plays each scene on a pseudo-terminal, with flock and with `latchctl run`, and compares the results.
-
-    compare.py FOLDER-OF-PROGRAMS [NUMBER-OF-A-SCENE...]
-
-With LATCH_LONG there are more scenes, and they have other numbers.
-"""
+"""Plays each scene on a pseudo-terminal, with flock and with `latchctl run`, and compares the results."""
 import contextlib
-import signal
-import sys
 from pathlib import Path
 
-from harness import PATIENCE, Failure, Latchd, expect, until
-from scenes import FILES, SCENES
-from terminal import Terminal
+import pytest
+from harness import PATIENCE, Failure, until
+
+from .scenes import FILES, SCENES
+from .terminal import Terminal
 
 
 class TooSlow(Failure):
@@ -63,7 +57,7 @@ def play(scene, nodes, tool):
 
 def compare(scene, nodes, name, brief=5):
     statuses, notes = (None, scene.notes) if scene.notes else play(scene, nodes, Flock(nodes, name))
-    expect(f"flock has the statuses {statuses} too", statuses != scene.statuses)
+    assert statuses != scene.statuses, "flock does not differ"
     tool = Latchctl(nodes, f"{name}-{brief}", brief)
     try:
         expected, found = (scene.statuses or statuses, notes), play(scene, nodes, tool)
@@ -73,23 +67,10 @@ def compare(scene, nodes, name, brief=5):
         print(f"{name} is repeated, because a TTL of {brief} s was too short", flush=True)
         compare(scene, nodes, name, 3 * brief)
         return
-    expect(f"latchctl gives {found} instead of {expected}", found == expected)
+    assert found == expected, scene.line
     until("the release of the latch", PATIENCE, tool.is_free)
 
 
-def main():
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    numbers, failed = [int(word) for word in sys.argv[2:]] or range(len(SCENES)), 0
-    with Latchd(sys.argv[1], 1) as nodes:
-        for number in numbers:
-            try:
-                compare(SCENES[number], nodes, f"scene-{number:03}")
-            except Failure as failure:
-                failed += 1
-                print(f"scene {number}, {SCENES[number].line}: {failure}", flush=True)
-    print(f"{len(numbers) - failed} passed, {failed} failed")
-    sys.exit(failed > 0)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("scene", [pytest.param(one, id=one.name, marks=[pytest.mark.long] * one.is_long) for one in SCENES])
+def test_run(node, scene):
+    compare(scene, node, f"scene-{SCENES.index(scene):03}")

@@ -2,7 +2,8 @@
 import json
 
 from harness import PATIENCE, calm_nodes, expect, until
-from table import Way, row
+
+from .table import Way, row
 
 
 def job(stage, name):
@@ -10,7 +11,7 @@ def job(stage, name):
 
 
 @row("latchctl check", "the service works", Way.LOOP)
-def crash_loop(stage):
+def test_crash_loop(stage):
     stage.type("latchctl expect looping --held --grace 3s")
 
     def is_red_while_held():
@@ -28,7 +29,7 @@ def crash_loop(stage):
 
 
 @row("latchctl check", "the last runs have not failed", Way.LAST)
-def failures_in_a_row(stage):
+def test_failures_in_a_row(stage):
     stage.type("latchctl expect nightly --max-failures 2", says="at most 2 failures in a row")
     for status, verdict in (1, 0), (1, 0), (1, 2), (0, 0), (1, 0):
         stage.term("nightly", status)
@@ -37,14 +38,14 @@ def failures_in_a_row(stage):
 
 
 @row("latchctl check", "the last run has not failed", Way.CUT)
-def deleted_run(stage):
+def test_deleted_run(stage):
     stage.join("erased")
     stage.type("latchctl expect erased --max-failures 0 && latchctl check erased")
     stage.type("latchctl delete erased --force --yes && latchctl check erased", 2, "failed")
 
 
 @row("latchctl check", "the writer has done its job", Way.OTHER)
-def readers_beside_a_writer(stage):
+def test_readers_beside_a_writer(stage):
     stage.type("latchctl expect catalog --max-failures 0")
     for status, is_reader, verdict in (1, True, 2), (0, True, 0), (1, False, 2), (0, True, 2), (0, False, 0):
         stage.term("catalog", status, shared=is_reader)
@@ -56,7 +57,7 @@ def readers_beside_a_writer(stage):
 
 
 @row("latchctl expect, latchctl check", "the job is watched", Way.NAME)
-def expectation_of_a_typo(stage):
+def test_expectation_of_a_typo(stage):
     stage.term("invoicing")
     stage.type("latchctl expect invoicng --max-held 1h --quiet", says="Did you mean invoicing?")
     stage.type("latchctl check invoicng", says="unknown")
@@ -67,7 +68,7 @@ def expectation_of_a_typo(stage):
 
 
 @row("latchctl check", "no job is violated", Way.PART)
-def check_without_the_right(stage):
+def test_check_without_the_right(stage):
     nodes = stage.use(calm_nodes(stage.programs, count=1))
     stage.type("latchctl check")
     stage.type("latchctl expect hidden --namespace prod --success-every 1ms")
@@ -77,7 +78,7 @@ def check_without_the_right(stage):
 
 
 @row("latchctl pause", "the service has stopped", Way.NAME)
-def drain_of_a_typo(stage):
+def test_drain_of_a_typo(stage):
     key = stage.join("scheduler", namespace="prod")
     drain = "latchctl pause --reason migration --drain 1s "
     stage.type(drain + "scheduler", 4, "Did you mean scheduler --namespace prod?")
@@ -92,14 +93,14 @@ def drain_of_a_typo(stage):
 
 
 @row("latchctl pause", "the service has stopped", Way.PART)
-def idle_namesake(stage):
+def test_idle_namesake(stage):
     stage.term("mailer")
     stage.join("mailer", namespace="prod")
     stage.type("latchctl pause mailer --reason migration --drain 1s --quiet", says='is held in the namespace "prod"')
 
 
 @row("latchctl pause", "no former holder acts", Way.CUT)
-def forgotten_forced_holder(stage):
+def test_forgotten_forced_holder(stage):
     for name in "busy", "deleted", "reborn":
         stage.join(f"forced-{name}")
     stage.type("latchctl evict forced-busy worker --force && latchctl delete forced-deleted --force --yes")
@@ -111,7 +112,7 @@ def forgotten_forced_holder(stage):
 
 
 @row("latchctl pause", "nothing runs until my pause ends", Way.OTHER)
-def pauses_of_two_people(stage):
+def test_pauses_of_two_people(stage):
     stage.term("billing")
     alice, deploy = (f"SUDO_USER={who} latchctl pause billing --quiet --reason {who}-works" for who in ("alice", "deploy"))
     stage.type(f"{alice} --for 1h")
@@ -127,14 +128,14 @@ def pauses_of_two_people(stage):
 
 
 @row("latchctl resume", "the job runs again", Way.NAME)
-def resume_of_a_typo(stage):
+def test_resume_of_a_typo(stage):
     stage.type("for name in payroll-1 payroll-2; do latchctl pause $name --reason repair; done")
     stage.type("latchctl resume payrol-1", 4, "Did you mean payroll-1?")
     stage.type("latchctl resume payroll-1 && latchctl resume payroll-1", says="was not paused")
 
 
 @row("latchctl handover", "the successor works", Way.SILENT)
-def dead_namesake(stage):
+def test_dead_namesake(stage):
     stage.join("deployed", "old")
     _, living, _ = (stage.join("deployed", "new") for _ in range(3))
     sessions = [one["session_id"] for one in json.loads(stage.type("latchctl queue deployed --json"))["participants"]]

@@ -1,12 +1,11 @@
-"""Quiet alerts. Most rows are cases of Config/monitoring/alerts.test.yaml. ../Lan/notifications.py tries the delivery."""
-import functools
-import re
+"""Quiet alerts. Most rows are cases of Config/monitoring/alerts.test.yaml. test_notifications.py tries the delivery."""
 import subprocess
-import threading
 
-from harness import PATIENCE, ROOT, expect, until
-from table import Way, row
+import pytest
+from cli.greens.table import Way
+from harness import ROOT
 
+pytestmark = pytest.mark.full
 MONITORING = ROOT / "Config/monitoring"
 # The alerts, the conclusion from their silence, the way to make it false, and the first words of the case. In that case
 # one of the alerts fires.
@@ -35,37 +34,18 @@ CASES = (
     ("JobViolated", "no job is violated", Way.SILENT, "a late job gives one alert"),
     ("JobViolated", "no job is violated", Way.PART, "a hidden latch alerts"),
 )
-ONE_RUN = threading.Lock()
 
 
-@functools.cache
-def verdict():
-    return subprocess.run(["promtool", "test", "rules", "alerts.test.yaml"], cwd=MONITORING, capture_output=True, text=True,
-                          check=False)
+def alerts(names):
+    return [f"Latchd{name}" for name in names.split()]
 
 
-def add(names, conclusion, way, title):
-    alerts = [f"Latchd{name}" for name in names.split()]
-
-    @row(", ".join(alerts), conclusion, way, is_for_site=True)
-    def alert_case(_):
-        case = (MONITORING / "alerts.test.yaml").read_text().partition(f"- name: {title}")[2].partition("- name: ")[0]
-        expect(f"the case {title!r} tries {alerts}", all(word in case for word in ("exp_alerts", *alerts)))
-        with ONE_RUN:
-            done = verdict()
-        expect(done.stdout + done.stderr, done.returncode == 0)
+def test_promtool_passes_all_cases():
+    assert subprocess.call(["promtool", "test", "rules", "alerts.test.yaml"], cwd=MONITORING) == 0
 
 
-for one in CASES:
-    add(*one)
-
-
-@row("LatchdDiskSlow, LatchdCallsSlow, LatchdFailoverGap", "nothing takes too long", Way.CUT)
-def alert_beyond_the_buckets(stage):
-    """A quantile never exceeds the last finite bucket."""
-    metrics = until("metrics", PATIENCE, lambda: "latchd_raft_term" in (text := stage.nodes.page(1, "metrics")) and text)
-    limits = re.findall(r"(\w+_bucket)[^>]+> ([\d.]+)", (MONITORING / "alerts.yaml").read_text())
-    expect(f"three alerts have quantiles: {limits}", len(limits) == 3)
-    for name, limit in limits:
-        last = max(map(float, re.findall(name + r'\{.*le="(\d[^"]*)"', metrics)))
-        expect(f"{name} ends at {last}, and its alert begins above {limit}", last > float(limit))
+@pytest.mark.parametrize(("names", "title"), [pytest.param(names, title, id=title) for names, _, _, title in CASES])
+def test_a_case_tries_its_alerts(names, title):
+    case = (MONITORING / "alerts.test.yaml").read_text().partition(f"- name: {title}")[2].partition("- name: ")[0]
+    for word in "exp_alerts", *alerts(names):
+        assert word in case

@@ -3,12 +3,13 @@ import json
 import signal
 
 from harness import PATIENCE, Latchd, calm_nodes, expect, until
-from rows_cluster import DOCTOR
-from table import Way, row
+
+from .table import Way, row
+from .test_cluster import DOCTOR
 
 
 @row("latchctl cert rotate, latchctl status, latchctl doctor", "the old keys are worthless", Way.LAST)
-def copy_that_misses_nodes(stage):
+def test_copy_that_misses_nodes(stage):
     nodes = stage.use(calm_nodes(stage.programs))
 
     def copy(count, *ids):
@@ -41,7 +42,7 @@ def copy_that_misses_nodes(stage):
 
 
 @row("latchctl init, latchctl cert cluster, latchctl cert check, latchctl config check", "the nodes can start", Way.NAME)
-def files_of_another_node(stage):
+def test_files_of_another_node(stage):
     stage.type("latchctl init shop 127.0.0.1 127.0.0.1 127.0.0.1 && latchctl cert check node-3")
     stage.type("latchctl init shpo 127.0.0.1", 1, "that of shop")
     stage.type(f"latchctl cert cluster {stage.nodes.file(1)}", 1, "that of shop")
@@ -53,7 +54,7 @@ def files_of_another_node(stage):
 
 
 @row("latchctl doctor, latchctl cert client", "the change is in force", Way.LAST)
-def refused_changes(stage):
+def test_refused_changes(stage):
     nodes = stage.use(calm_nodes(stage.programs, count=1))
     client = f"cd {nodes.folder} && latchctl cert client report --hold report"
     stage.type(f"{client} --tls app", 1, "may lack its right")
@@ -67,7 +68,7 @@ def refused_changes(stage):
 
 
 @row("latchctl access drop, latchctl access allow, latchctl access show, latchctl backup", "no other right counts", Way.PART)
-def rights_that_are_left(stage):
+def test_rights_that_are_left(stage):
     nodes = stage.use(calm_nodes(stage.programs, count=1))
     stage.type(r"printf '%s hold default %s\n' app '*' app pay anonymous open | latchctl access apply -")
     stage.type("latchctl access drop ap", 4)
@@ -83,7 +84,7 @@ def rights_that_are_left(stage):
 
 
 @row("latchctl access apply, latchctl access can", "the rules keep others out", Way.OTHER)
-def rules_without_effect(stage):
+def test_rules_without_effect(stage):
     stage.type("latchctl access can guest hold pay", 1, "no effect")
     nodes = stage.use(Latchd(stage.programs, 1, is_secure=True, settings="insecure: true\n"))
     stage.type("echo billing hold default pay | latchctl access apply -", says="without effect for latches on node 1")
@@ -92,7 +93,7 @@ def rules_without_effect(stage):
 
 
 @row("latchctl access log", "nobody else has changed the rules", Way.CUT)
-def forgotten_changes(stage):
+def test_forgotten_changes(stage):
     rule = [{"identity": "guest", "right": "RIGHT_OBSERVE", "namespace": "logged", "latch": "*"}]
     for revision in range(66):
         stage.call("Cluster/ChangeAccess", revision=revision, **{"removed" if revision % 2 else "added": rule})

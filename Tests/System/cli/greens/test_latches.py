@@ -3,7 +3,8 @@ import json
 import signal
 
 from harness import PATIENCE, calm_nodes, expect, free_ports, get, until
-from table import Way, row
+
+from .table import Way, row
 
 FORCED = "forced out may still act"
 
@@ -34,7 +35,7 @@ def end(process, *signals):
 
 
 @row("calls in JSON", "the call has reached my latch", Way.NAME)
-def json_without_a_namespace(stage):
+def test_json_without_a_namespace(stage):
     lease = stage.join("bare")["leaseId"]
     grant = {"fencingToken": state(stage, "bare")["fencingToken"]}
     bare, empty = {"name": "bare"}, latch("bare", "")
@@ -68,7 +69,7 @@ def json_without_a_namespace(stage):
 
 
 @row("latchctl hold", "the work beside it was done", Way.LAST)
-def hold_at_a_hang_up(stage):
+def test_hold_at_a_hang_up(stage):
     for number in signal.SIGTERM, signal.SIGHUP:
         name = f"held-until-{number.name}"
         stage.call("Cluster/Expect", latch=latch(name), expectation={"successEveryMs": 10**8})
@@ -78,7 +79,7 @@ def hold_at_a_hang_up(stage):
 
 
 @row("latchctl hold", "it has held the latch until my signal", Way.SILENT)
-def frozen_hold(stage):
+def test_frozen_hold(stage):
     process = hold(stage, "frozen-hold", "--ttl 3s")
     process.send_signal(signal.SIGSTOP)
     until("the expiry", PATIENCE, lambda: "holder" not in state(stage, "frozen-hold"))
@@ -87,7 +88,7 @@ def frozen_hold(stage):
 
 @row("latchctl hold, /leader, latchctl get, latchctl list, latchctl queue, latchctl history, latchctl why, "
      "latchctl watch, CheckToken, /health", "this is the present state", Way.SILENT)
-def latches_without_a_majority(stage):
+def test_latches_without_a_majority(stage):
     nodes = stage.use(calm_nodes(stage.programs, is_secure=False, count=2))
     site, health = f"127.0.0.1:{free_ports(1)[0]}", f"http://{nodes.addresses[1]}/health"
     holder = hold(stage, "long")
@@ -110,7 +111,7 @@ def latches_without_a_majority(stage):
 
 @row("latchctl hold, latchctl get, latchctl list, latchctl queue, latchctl history, latchctl why, latchctl watch",
      "the file has the answer", Way.LAST)
-def views_to_a_full_disk(stage):
+def test_views_to_a_full_disk(stage):
     stage.term("unwritten")
     for verb in "get", "list --prefix", "queue", "history", "why", "watch", "hold":
         stage.type(f"latchctl {verb} unwritten > /dev/full", 1, "cannot write the output")
@@ -118,7 +119,7 @@ def views_to_a_full_disk(stage):
 
 @row("latchctl get, latchctl queue, latchctl history, latchctl why, latchctl delete, latchctl watch",
      "nobody holds the latch", Way.NAME)
-def views_of_a_typo(stage):
+def test_views_of_a_typo(stage):
     stage.join("misplaced", namespace="prod")
     stage.type("latchctl get misplaced --namespace prod", says="worker")
     for verb in "get", "queue", "history", "why", "delete --yes":
@@ -129,7 +130,7 @@ def views_of_a_typo(stage):
 
 
 @row("latchctl list, latchctl delete", "no other latch is left", Way.PART)
-def lists_without_the_right(stage):
+def test_lists_without_the_right(stage):
     nodes = stage.use(calm_nodes(stage.programs, count=1))
     app = f"--tls {nodes.tls} --namespace prod"
     stage.type("latchctl access allow app operate 'order-1*' --namespace prod")
@@ -141,7 +142,7 @@ def lists_without_the_right(stage):
 
 
 @row("latchctl delete", "all these latches are gone", Way.OTHER)
-def delete_beside_a_holder(stage):
+def test_delete_beside_a_holder(stage):
     stage.term("swept-idle")
     key = stage.join("swept-busy")
     sweep = "latchctl delete --prefix swept- --yes --quiet"
@@ -151,7 +152,7 @@ def delete_beside_a_holder(stage):
 
 
 @row("latchctl evict, latchctl handover", "the holder has stopped", Way.SILENT)
-def quiet_forced_drain(stage):
+def test_quiet_forced_drain(stage):
     for participant in "old", "new":
         stage.join("stubborn", participant, hearsDrain=True)
     for verb in "handover", "evict":
@@ -159,7 +160,7 @@ def quiet_forced_drain(stage):
 
 
 @row("latchctl evict, latchctl handover, latchctl why, CheckToken", "no former holder acts", Way.OTHER)
-def drain_after_a_forced_holder(stage):
+def test_drain_after_a_forced_holder(stage):
     first, _, third = (stage.join("relayed", one, hearsDrain=True) for one in ("first", "second", "third"))
 
     def drain(words, key):
@@ -179,7 +180,7 @@ def drain_after_a_forced_holder(stage):
 
 
 @row("latchctl evict", "the participant is out", Way.NAME)
-def evict_among_namesakes(stage):
+def test_evict_among_namesakes(stage):
     for participant in "holder", "twin", "twin":
         stage.join("twinned", participant)
     evict = "latchctl evict twinned twin --quiet"
@@ -189,7 +190,7 @@ def evict_among_namesakes(stage):
 
 
 @row("latchctl history", "no run has failed", Way.CUT)
-def history_after_many_terms(stage):
+def test_history_after_many_terms(stage):
     stage.term("chronicle", 1)
     expect("the history is whole", "older terms" not in stage.type("latchctl history chronicle"))
     for _ in range(65):
