@@ -27,7 +27,7 @@ import (
 )
 
 // TestMain keeps the tests away from the cluster of the user's variables. The examples need a new
-// cluster, which Tests/System/clients/go/test starts.
+// cluster, which Tests/System/clients/go starts.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	// For the fake node.

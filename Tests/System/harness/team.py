@@ -9,7 +9,7 @@ import threading
 import time
 
 from .servers import ROOT
-from .waiting import PATIENCE, expect, until
+from .waiting import PATIENCE, Failure, expect, until
 
 # The TTL of a grant that must not run out.
 LONG = 30
@@ -65,7 +65,7 @@ class Runner:
             return self.events(tag, is_answer).get(timeout=PATIENCE)
         except queue.Empty:
             other = [] if self.events(tag).empty() else self.events(tag).get()
-            sys.exit(f"FAILED: {self.name}: no event of {tag} within {PATIENCE} s {other or ''}")
+            raise Failure(f"{self.name}: no event of {tag} within {PATIENCE} s {other or ''}") from None
 
 
 class Team:
@@ -145,7 +145,7 @@ class Team:
     def quiet(self, tag):
         for runner in self.runners.values():
             if not runner.events(tag).empty():
-                sys.exit(f"FAILED: {runner.name}: {tag} says `{' '.join(runner.next(tag))}`")
+                raise Failure(f"{runner.name}: {tag} says `{' '.join(runner.next(tag))}`")
 
     def check(self, tag, answer):
         self.send(f"check {tag}")

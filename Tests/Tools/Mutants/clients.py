@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Proves that `make test` finds real bugs in the clients, and in the waits that a node runs for etcd's clients: each
+"""Proves that `make test-all` finds real bugs in the clients, and in the waits that a node runs for etcd's clients: each
 mutant of clients.toml has to be killed.
 
 It works in a copy of the tree. Swift is built once, with its mutants as switches. A mutant of another language is
-written into its file for its own run. The checks of its client then run, the quickest first, until one fails. That check must
-pass without the mutant. Exit status: 0 all killed, 1 not, 2 the catalogue or the build is broken.
+written into its file for its own run. Its `killer` runs first, and then the checks of its client, until a test fails or
+hangs. That check must pass without the mutant. Exit status: 0 all killed, 1 not, 2 the catalogue or the build is broken.
 """
 import argparse
-import functools
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -21,38 +21,34 @@ import mutants
 ROOT = pathlib.Path(mutants.ROOT)
 # The limit for one check. A mutant that makes it hang is killed.
 SECONDS = 600
-TOOLS = "Tests/System/clients"
-HISTORIES = f'"$python" {TOOLS}/histories/judge.py'
-SCENARIOS = f'"$python" {TOOLS}/scenarios.py --main --bin "$bin"'
+PYTEST = 'Tests/System/pytest -qx --color=no --bin="$bin" Tests/System/clients'
 SWIFT = '"$bin/latchdPackageTests.xctest" --testing-library swift-testing --filter'
-BUILDS = {".go": f"{TOOLS}/go/build .build-go/runner", ".java": f"{TOOLS}/java/build"}
-# By the beginning of a mutant's file.
+GO, JAVA = f"{PYTEST}/go -k test_package", f"{PYTEST}/java/test_maven.py"
+# By the ending of a mutant's file: the command for the test that its `killer` names.
+SINGLE = {".py": f"{PYTEST}/python -k '%s'", ".go": f"LATCH_GO_TESTS='%s' {GO}", ".java": f"LATCH_JAVA_TESTS='*#%s' {JAVA}",
+          ".swift": f"{SWIFT} '%s'"}
+# A failed test of Go, Maven, Swift or pytest. An error of a fixture is none, nor is one of a compiler.
+FAILED = r"(?m)(--- FAIL: \w+|\S+ +Time elapsed.*<<< \w+!$|^✘ Test .*|^(SUB)?FAILED.* \S+::\S+)"
+BROKEN = r"\[(build|setup) failed\]|COMPILATION ERROR|No tests were executed"
+# Appended to Package.swift, because the other tests take minutes to compile.
+ONLY_THE_JUDGES = """
+let judges = ["LatchClientTests", "ClusterTests", "EtcdServiceTests", "CommandGuardTests", "LatchctlTests"]
+package.targets.removeAll { $0.type == .test && !judges.contains($0.name) }
+"""
+
+
+def library(name, own, workers=""):
+    return {"histories": f"{PYTEST}/histories -k '[{name}]'", **own,
+            "scenarios": f"LATCH_WORKERS='{workers or name}' {PYTEST}/scenarios"}
+
+
+# By the beginning of a mutant's file. The quickest come first.
 CHECKS = {
-    "Clients/python": {
-        "histories": HISTORIES,
-        **{name: f'"$python" {TOOLS}/python/{name}.py -f'
-           for name in ("test_parts", "test_certificates", "test_races", "test_rules", "test_modes")},
-        **{name: f'"$python" {TOOLS}/python/{name}.py "$bin" -f' for name in ("test_contract", "test_process")},
-        "test_hosts": f'"$python" {TOOLS}/python/test_hosts.py "$bin" -f',
-        "scenarios": SCENARIOS + "".join(
-            f' --runner "{way}=$python Tests/System/workers/worker.py {way}"' for way in ("threads", "asyncio")),
-    },
-    "Clients/go": {
-        "histories": f"{HISTORIES} --player go=.build-go/runner-player",
-        "go test": f'{TOOLS}/go/test "$bin"',
-        "scenarios": f"{SCENARIOS} --runner go=.build-go/runner",
-    },
-    "Clients/java": {
-        "histories": f'{HISTORIES} --player "java=java -cp .build-java/worker.jar:/usr/share/java/gson.jar latchd.Player"',
-        "Maven's tests": f'{TOOLS}/java/test "$bin"',
-        "scenarios": f"{SCENARIOS} --runner java=Tests/System/workers/java-worker",
-    },
-    "Sources/LatchClient": {
-        "histories": f'{HISTORIES} --player "swift=$bin/latchbench play"',
-        "LatchClientTests": f"{SWIFT} '^LatchClientTests'",
-        "scenarios": f'{SCENARIOS} --runner "swift=$bin/latchworker"',
-        "the library's ClusterTests": f"{SWIFT} '^ClusterTests.*Library'",
-    },
+    "Clients/python": library("python", {"Python's tests": f"{PYTEST}/python"}, "threads asyncio"),
+    "Clients/go": library("go", {"go test": GO}),
+    "Clients/java": library("java", {"Maven's tests": JAVA}),
+    "Sources/LatchClient": library("swift", {"LatchClientTests": f"{SWIFT} '^LatchClientTests'"}) | {
+        "the library's ClusterTests": f"{SWIFT} '^ClusterTests.*Library'"},
     ("Sources/EtcdService", "Sources/LatchNode", "Sources/LatchMachine"): {
         **{name: f"{SWIFT} '^EtcdServiceTests.{name}'" for name in ("RandomFaultTests", "NodeFaultTests")},
         "EtcdServiceTests": f"{SWIFT} '^EtcdServiceTests'",
@@ -77,65 +73,68 @@ def read_catalogue():
 
 class Copy:
     def __init__(self, folder, switched, programs):
-        self.folder = folder
+        self.folder, self.log = folder, folder / ".build-mutants.log"
+        # pytest would find the files of an earlier copy.
+        for stale in list(folder.glob("Tests/System/**/*.py")):
+            stale.unlink()
+        changed = switched | {"Package.swift": (ROOT / "Package.swift").read_text() + ONLY_THE_JUDGES}
         listed = subprocess.check_output(["git", "ls-files", "-zco", "--exclude-standard"], cwd=ROOT, text=True)
         for name in filter(None, listed.split("\0")):
             source, target = ROOT / name, folder / name
-            if source.is_symlink() and source.is_dir() and not target.is_symlink():
-                target.parent.mkdir(parents=True, exist_ok=True)
-                target.symlink_to(source.readlink())
-            elif source.is_file():
-                data = switched[name].encode() if name in switched else source.read_bytes()
+            if source.is_file():
+                data = changed[name].encode() if name in changed else source.read_bytes()
                 mutants.write(target, data, set())
                 target.chmod(source.stat().st_mode)
         for target in {pathlib.Path(*pathlib.Path(name).parts[:2]) for name in switched}:
             mutants.write(folder / target / "ActiveMutant.swift", mutants.SWITCH.encode(), set())
-        if not programs and subprocess.run([".ci/build", "--build-tests"], cwd=folder, check=False).returncode:
+        if not programs and subprocess.call(["env", "LATCH_ALL=1", ".ci/build", "--build-tests"], cwd=folder):
             mutants.fail("the mutated sources do not build")
         self.bin = os.path.abspath(programs or folder / ".build/debug")
-        self.python = subprocess.check_output([folder / TOOLS / "python/hosts"], text=True).strip()
-        self.passes_alone = functools.cache(lambda file, command: self.prepare(file) or self.passes(command, 0))
 
-    def prepare(self, file):
-        if any(file.endswith(ending) and not self.passes(command, 0) for ending, command in BUILDS.items()):
-            mutants.fail(f"{file} does not build")
-
-    def passes(self, command, number):
-        environment = mutants.environment(number, bin=self.bin, python=self.python, PYTHONDONTWRITEBYTECODE="1",
-                                          PYTHONPATH=str(self.folder / "Clients/python/src"))
-        with open(self.folder / ".build-mutants.log", "a") as log:
+    def run(self, command, number):
+        """Returns whether the check passes, and the test that has failed. A check that cannot run has neither."""
+        with open(self.log, "a") as log:
             print(f"== mutant {number}: {command}", file=log, flush=True)
-            check = subprocess.Popen(["sh", "-c", command], cwd=self.folder, env=environment, stdout=log, stderr=log,
-                                     stdin=subprocess.DEVNULL, start_new_session=True)
+            start = log.tell()
+            check = subprocess.Popen(["sh", "-c", f"exec env {command}"], cwd=self.folder, stdout=log, stderr=log,
+                                     env=mutants.environment(number, bin=self.bin), stdin=subprocess.DEVNULL, start_new_session=True)
         try:
-            return check.wait(SECONDS) == 0
+            status = check.wait(SECONDS)
         except subprocess.TimeoutExpired:
-            return False
+            return False, "it hangs"
         finally:
             if check.poll() is None:
                 os.killpg(check.pid, signal.SIGKILL)
+        if -status in (signal.SIGILL, signal.SIGTRAP):
+            return False, "a test traps"
+        output = self.log.read_bytes()[start:].decode(errors="replace")
+        failed = status == 1 and not re.search(BROKEN, output) and re.search(FAILED, output)
+        return status == 0, failed and failed[0][:200]
 
-    def verdict(self, mutant):
+    def hunt(self, mutant):
+        """Returns the verdict, and the command that has killed the mutant."""
         checks = next(checks for start, checks in CHECKS.items() if mutant.file.startswith(start))
         path, is_switch = self.folder / mutant.file, mutant.file.endswith(".swift")
+        if killer := getattr(mutant, "killer", None):
+            checks = {killer: SINGLE[path.suffix] % killer} | checks
         text = path.read_text()
         try:
             if not is_switch:
                 path.write_text(text.replace(mutant.original, mutant.replacement))
-                self.prepare(mutant.file)
-            killer = next((name for name in checks if not self.passes(checks[name], mutant.number)), None)
+            for name, command in checks.items():
+                passes, failed = self.run(command, mutant.number)
+                if not passes:
+                    return (f"killed by {name}\n      {failed}", command) if failed else (f"NOT JUDGED: {name} cannot run", None)
+            return "SURVIVES", None
         finally:
             if not is_switch:
                 path.write_text(text)
-        if killer and not self.passes_alone(path.suffix, checks[killer]):
-            return f"NOT JUDGED: {killer} fails without it too"
-        return f"killed by {killer}" if killer else "SURVIVES"
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="only look whether the originals are there")
-    parser.add_argument("--only", default="", help="ids, with commas between them")
+    parser.add_argument("--only", default="", help="ids or their letters, with commas between them: MP3,MG")
     parser.add_argument("--folder", type=pathlib.Path, default=ROOT / ".build/client-mutants", help="of the copy")
     parser.add_argument("--bin", help="built programs, to skip the build; Swift's mutants need their switches in them")
     options = parser.parse_args()
@@ -143,15 +142,23 @@ def main():
     if options.check:
         return print(f"{len(catalogue)} mutants fit the clients")
     wanted = set(filter(None, options.only.split(",")))
-    if unknown := wanted - {one.id for one in catalogue}:
+    names = {one.id: {one.id, one.id[:2]} for one in catalogue}
+    if unknown := wanted.difference(*names.values()):
         mutants.fail(f"there is no mutant {min(unknown)}")
-    chosen = [one for one in catalogue if not wanted or one.id in wanted]
-    copy, killed = Copy(options.folder.absolute(), switched, options.bin), 0
+    chosen = [one for one in catalogue if not wanted or names[one.id] & wanted]
+    copy, victims, killed = Copy(options.folder.absolute(), switched, options.bin), {}, 0
     for mutant in chosen:
-        verdict = copy.verdict(mutant)
-        killed += verdict.startswith("killed")
-        print(f"{mutant.id:5} {verdict}\n      {mutant.title}", flush=True)
-    print(f"{killed} of {len(chosen)} mutants are killed; the checks' output is in {copy.folder}/.build-mutants.log")
+        verdict, command = copy.hunt(mutant)
+        print(f"{mutant.id:5} {mutant.title}\n      {verdict}", flush=True)
+        if command:
+            victims.setdefault(command, []).append(mutant.id)
+    # These runs come last, so that the true sources are compiled only once.
+    for command, ids in victims.items():
+        if copy.run(command, 0)[0]:
+            killed += len(ids)
+        else:
+            print(f"NOT JUDGED: {', '.join(ids)}, because this fails without a mutant too: {command}", flush=True)
+    print(f"{killed} of {len(chosen)} mutants are killed; the checks' output is in {copy.log}")
     return killed != len(chosen)
 
 

@@ -1,7 +1,5 @@
 """Plays histories with the core of the Python package. README.md has the protocol."""
-import json
 import math
-import sys
 
 from latchd._errors import failure_of
 from latchd._member import Drain, Loss, Place
@@ -62,9 +60,3 @@ class Player:
         state = "doubted" if member.must_ask else "jeopardy" if self.rules.is_in_doubt(now) else "holding"
         return {"state": self.rules.fault(member, now) or state, "release": member.must_release, "token": member.token,
                 "deadline": milliseconds(self.rules.deadline_of(member)), "draining": bool(member.drain)}
-
-
-if __name__ == "__main__":
-    player = Player()
-    for line in sys.stdin:
-        print(json.dumps(player.play(json.loads(line))), flush=True)

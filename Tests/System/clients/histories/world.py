@@ -7,7 +7,7 @@ import itertools
 import math
 import random
 
-from player import Player
+from .player import Player
 
 VALID = ("holding", "jeopardy", "doubted")
 # The loss at the end of each kind of drain.

@@ -1,18 +1,17 @@
-#!/usr/bin/env python3
-"""The Java library still has the public API of each release. `build` must have compiled it.
+"""The Java library still has the public API of each release.
 
-    test_released.py [--print]
+    python3 -m clients.java.test_released    in Tests/System, prints its API
 
 released.txt has the printed facts of all releases, and never loses a line. An addition only adds facts. A new abstract
 method or a new constant of an enum is no such addition: a program's class or `switch` would no longer compile.
 """
 import re
 import subprocess
-import sys
-import unittest
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
+import pytest
+from harness import tools
+
 SAMPLE = """public class latchd.A implements java.lang.AutoCloseable {
   public static final int MOST = 3;
   public void take(int) throws java.lang.InterruptedException;
@@ -25,7 +24,7 @@ public final class latchd.Kind extends java.lang.Enum<latchd.Kind> {
 
 
 def listing():
-    classes = (HERE.parents[3] / ".build-java/classes/latchd").glob("*.class")
+    classes = Path(tools.java_worker()).parent.glob("classes/latchd/*.class")
     return subprocess.check_output(["javap", "-J-XX:TieredStopAtLevel=1", "-protected", "-constants", *classes], text=True)
 
 
@@ -46,28 +45,23 @@ def facts(text):
     return found
 
 
-class ReleasedAPI(unittest.TestCase):
-    maxDiff = None
+def test_every_released_fact_holds():
+    released = Path(__file__).with_name("released.txt").read_text().splitlines()
+    broken = sorted(set(released) - facts(listing()))
+    assert not broken, "\n".join(broken)
 
-    def test_every_released_fact_holds(self):
-        released = (HERE / "released.txt").read_text().splitlines()
-        self.assertEqual(sorted(set(released) - facts(listing())), [])
 
-    def test_only_a_change_takes_a_fact_away(self):
-        for old, new, breaks in [
-            ("public class", "class", True), ("public class", "public final class", True), ("= 3", "= 4", True),
-            ("AutoCloseable", "Runnable", True), ("(int)", "(long)", True), ("InterruptedException", "Exception", True),
-            ("hear();", "hear();\n  public abstract void more();", True),
-            ("BUSY;", "BUSY;\n  public static final latchd.Kind MORE;", True),
-            ("hear();", "hear();\n  public void more();", False), ("void take", "synchronized void take", False),
-            ("AutoCloseable", "AutoCloseable,java.lang.Runnable", False),
-        ]:
-            with self.subTest(new):
-                self.assertEqual(bool(facts(SAMPLE) - facts(SAMPLE.replace(old, new))), breaks)
+@pytest.mark.parametrize(("old", "new", "breaks"), [
+    ("public class", "class", True), ("public class", "public final class", True), ("= 3", "= 4", True),
+    ("AutoCloseable", "Runnable", True), ("(int)", "(long)", True), ("InterruptedException", "Exception", True),
+    ("hear();", "hear();\n  public abstract void more();", True),
+    ("BUSY;", "BUSY;\n  public static final latchd.Kind MORE;", True),
+    ("hear();", "hear();\n  public void more();", False), ("void take", "synchronized void take", False),
+    ("AutoCloseable", "AutoCloseable,java.lang.Runnable", False),
+])
+def test_only_a_change_takes_a_fact_away(old, new, breaks):
+    assert bool(facts(SAMPLE) - facts(SAMPLE.replace(old, new))) == breaks
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] == ["--print"]:
-        print(*sorted(facts(listing())), sep="\n")
-    else:
-        unittest.main()
+    print(*sorted(facts(listing())), sep="\n")

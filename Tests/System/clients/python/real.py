@@ -1,33 +1,33 @@
-"""What the tests with real nodes share. `main` takes the folder of the programs from the command line."""
+"""What the tests with real nodes share."""
 import logging
 import os
 import pathlib
 import subprocess
-import sys
 import tempfile
 import unittest
 
 import latchd
-from harness import (
-    IS_LONG,
-    OPENER,
-    PATIENCE,
-    ROOT,
-    free_ports,
-    get,
-    steady_nodes,
-    until,
-)
-from patient import RENEWED
+import pytest
+from harness import PATIENCE, tools, until
 
-__all__ = ["IS_LONG", "OPENER", "PATIENCE", "RENEWED", "ROOT", "Case", "free_ports", "get", "main", "until"]
+
+def hosts_python():
+    """An interpreter with the package, and with the programs in which test_hosts.py runs it."""
+    return tools.python_with("hosts", "latchd", "celery==5.7.0", "eventlet==0.41.4", "gevent==26.9.0", "gunicorn==27.0.1",
+                             "packaging", "pyuwsgi==2.0.31", "uvloop==0.24.0")
 
 
 class Case(unittest.TestCase):
-    nodes = None
+    @pytest.fixture(autouse=True)
+    def surroundings(self, patience, interpreter, cluster, monkeypatch):
+        self.nodes, self.interpreter = cluster, interpreter
+        monkeypatch.setenv("LATCHCTL_ENDPOINTS", cluster.endpoints)
+        monkeypatch.setenv("LATCHCTL_TLS", cluster.tls)
+        # The programs of the tests may import patient.py too.
+        monkeypatch.setenv("PYTHONPATH", os.path.dirname(__file__), prepend=os.pathsep)
 
     def setUp(self):
-        self.client, self.name, self.lines = self.enterContext(latchd.Client()), self.id(), []
+        self.client, self.name, self.lines = self.enterContext(latchd.Client()), self.id().removeprefix(f"{__package__}."), []
         handler = logging.Handler()
         handler.emit = lambda record: self.lines.append(record.getMessage())
         logging.getLogger("latchd").addHandler(handler)
@@ -52,17 +52,9 @@ class Case(unittest.TestCase):
         """Runs a program in an empty folder. It must end by itself, and its standard error must match `log`."""
         with tempfile.TemporaryDirectory() as folder:
             pathlib.Path(folder, "program.py").write_text(program)
-            command = [sys.executable, "-W", "ignore::DeprecationWarning", "program.py", self.name, *arguments]
+            command = [self.interpreter, "-W", "ignore::DeprecationWarning", "program.py", self.name, *arguments]
             done = subprocess.run(
                 command, cwd=folder, capture_output=True, text=True, timeout=3 * PATIENCE, check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.assertRegex(done.stderr, rf"\A{log}\Z")
         return done.stdout
-
-
-def main():
-    with steady_nodes(sys.argv.pop(1)) as Case.nodes:
-        os.environ.update(LATCHCTL_ENDPOINTS=Case.nodes.endpoints, LATCHCTL_TLS=Case.nodes.tls)
-        # The programs of the tests may import patient.py too.
-        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), sys.path[0]]))
-        unittest.main()

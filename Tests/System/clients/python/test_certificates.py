@@ -69,7 +69,3 @@ class Certificates(unittest.TestCase):
         self.assert_refused("purpose")
         self.serve(NODE.replace("node/1", "client/app"))
         self.assert_refused("certificate of a client")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,7 +1,4 @@
-"""The Python package keeps the clients' contract in ordinary habits of its users, with real nodes.
-
-    test_contract.py BINARIES [TEST …]
-"""
+"""The Python package keeps the clients' contract in ordinary habits of its users, with real nodes."""
 import asyncio
 import concurrent.futures
 import contextlib
@@ -17,7 +14,10 @@ import time
 from unittest import mock
 
 import latchd
-from real import IS_LONG, PATIENCE, RENEWED, Case, main, until
+from harness import IS_LONG, PATIENCE, until
+
+from .patient import RENEWED
+from .real import Case
 
 
 def in_thread(work, *arguments):
@@ -447,7 +447,3 @@ class Tasks(Case):
             self.assertEqual(sorted(done)[:kept], list(range(kept)))
 
         self.play(work)
-
-
-if __name__ == "__main__":
-    main()

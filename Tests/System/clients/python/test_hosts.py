@@ -1,24 +1,17 @@
-"""The Python package in the real programs that host Python code, and these under `latchctl run`, with real nodes.
-
-    test_hosts.py BINARIES [TEST …]
-
-It runs in a network namespace with loopback only, where the system allows one.
-"""
+"""The Python package in the real programs that host Python code, and these under `latchctl run`, with real nodes."""
 import contextlib
-import fcntl
 import os
 import pathlib
 import socket
-import struct
 import subprocess
-import sys
 import tempfile
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from real import IS_LONG, OPENER, PATIENCE, Case, free_ports, get, main, until
+import pytest
+from harness import IS_LONG, OPENER, PATIENCE, free_ports, get, steady_nodes, until
 
-variant = unittest.skipUnless(IS_LONG, "a further variant of a host, for LATCH_LONG")
+from .real import Case, hosts_python
+
 # Each host runs `work`. It fails if two are inside at once, or if renewals do not reach the grant.
 APPLICATION = """if True:
     import os, time, latchd, patient
@@ -72,7 +65,17 @@ SLOW = """if True:
 """
 
 
+@pytest.fixture
+def interpreter():
+    return hosts_python()
+
+
 class Host(Case):
+    @pytest.fixture
+    def cluster(self, network, programs, stack):
+        """The servers of others run in a network without a way out."""
+        return stack.enter_context(steady_nodes(programs))
+
     def setUp(self):
         super().setUp()
         self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -89,7 +92,7 @@ class Host(Case):
             self.assertNotRegex(log.read_text(), "Traceback|was lost|internal error")
 
         log = self.folder / "log"
-        host = subprocess.Popen([sys.executable, *words], cwd=self.folder, env=self.environment,
+        host = subprocess.Popen([self.interpreter, *words], cwd=self.folder, env=self.environment,
                                 stdout=self.enterContext(log.open("w")), stderr=subprocess.STDOUT)
         self.addCleanup(end)
 
@@ -116,7 +119,7 @@ class Host(Case):
         for name in ("broker", "results"):
             (folder / name).mkdir()
         ask = f"import tasks; print(*(tasks.work.delay(*arguments).id for arguments in {tasks}))"
-        return subprocess.check_output([sys.executable, "-c", ask], cwd=folder, env=self.environment, text=True).split()
+        return subprocess.check_output([self.interpreter, "-c", ask], cwd=folder, env=self.environment, text=True).split()
 
     def celery(self, pool):
         ids = self.queue_tasks(self.folder, [[n == 0] for n in range(8)])
@@ -125,23 +128,23 @@ class Host(Case):
         ask = """if True:
             import sys, tasks
             print(len({tasks.queue.AsyncResult(one).get(timeout=80, interval=0.05) for one in sys.argv[1:]}))"""
-        told = subprocess.check_output([sys.executable, "-c", ask, *ids], cwd=self.folder, env=self.environment, text=True)
+        told = subprocess.check_output([self.interpreter, "-c", ask, *ids], cwd=self.folder, env=self.environment, text=True)
         self.assertEqual(told, "8\n")
 
 
 class Servers(Host):
-    @variant
+    @pytest.mark.long
     def test_gunicorn_with_threads_and_a_preloaded_application(self):
         self.gunicorn("--preload", "--threads=3")
 
-    @variant
+    @pytest.mark.long
     def test_gunicorn_with_gevent(self):
         self.gunicorn("--worker-class=gevent")
 
     def test_gunicorn_with_gevent_that_patches_after_the_import(self):
         self.gunicorn("--worker-class=gevent", "--preload")
 
-    @variant
+    @pytest.mark.long
     def test_uwsgi_with_threads(self):
         self.uwsgi("--threads=2")
 
@@ -151,12 +154,12 @@ class Servers(Host):
     def test_celery_with_processes(self):
         self.celery("prefork")
 
-    @variant
+    @pytest.mark.long
     def test_celery_with_gevent(self):
         self.celery("gevent")
 
 
-@variant
+@pytest.mark.long
 class UnderLatchctl(Host):
     def compare(self, words, before=lambda _: None, after=lambda: None, can_hang=False):
         """The default mode is the control: it loses the task."""
@@ -167,7 +170,7 @@ class UnderLatchctl(Host):
             name = self.name + folder.name
             run = self.enterContext(subprocess.Popen(
                 [f"{self.nodes.programs}/latchctl", "run", "--ttl=10m", "--timeout=30s", "--participant=server", *options,
-                 name, "--", sys.executable, "-u", "-m", *words], cwd=folder, env=self.environment,
+                 name, "--", self.interpreter, "-u", "-m", *words], cwd=folder, env=self.environment,
                 stdout=self.enterContext((folder / "log").open("w")), stderr=subprocess.STDOUT, start_new_session=True))
             self.addCleanup(run.kill)
             after()
@@ -296,18 +299,3 @@ if __name__ == "__main__":
             with latchd.Client() as client, client.lock(sys.argv[1]):
                 ways = [{}, {"group": os.getgid()}, {"preexec_fn": os.getpid}] * 30
                 print({subprocess.run(["true"], **way).returncode for way in ways})"""), "{0}\n")
-
-
-def isolate():
-    unshare = ["unshare", "--net", *([] if os.getuid() == 0 else ["--map-root-user"])]
-    if os.environ.get("IS_ISOLATED"):
-        with socket.socket() as handle:
-            # SIOCSIFFLAGS with IFF_UP.
-            fcntl.ioctl(handle, 0x8914, struct.pack("16sH22x", b"lo", 1))
-    elif subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode == 0:
-        os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], os.environ | {"IS_ISOLATED": "1"})
-
-
-if __name__ == "__main__":
-    isolate()
-    main()

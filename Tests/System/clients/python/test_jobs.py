@@ -1,7 +1,4 @@
-"""Which ends of work count as a success, and what a pause looks like, with real nodes.
-
-    test_jobs.py BINARIES [TEST …]
-"""
+"""Which ends of work count as a success, and what a pause looks like, with real nodes."""
 import asyncio
 import contextlib
 import json
@@ -10,7 +7,8 @@ import sys
 import threading
 
 import latchd
-from real import Case, main
+
+from .real import Case
 
 
 class Jobs(Case):
@@ -126,7 +124,3 @@ class Jobs(Case):
             self.assertEqual(state, latchd.LatchState((), ("w",)))
         self.nodes.latchctl("resume", self.name)
         self.assertTrue(self.last_success())
-
-
-if __name__ == "__main__":
-    main()

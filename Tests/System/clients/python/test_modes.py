@@ -1,4 +1,4 @@
-"""The modes of the Python package against a scripted node. ../modes.py has the scenarios with real nodes."""
+"""The modes of the Python package against a scripted node. ../scenarios/test_modes.py has the scenarios with real nodes."""
 import asyncio
 import contextlib
 import logging
@@ -10,9 +10,13 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import latchd
+import pytest
 from harness import until
 from harness.scripted import PATIENCE, Node, holding, wire
-from patient import RENEWED
+
+from .patient import RENEWED
+
+pytestmark = pytest.mark.usefixtures("patience")
 
 
 def grant_all(request, _):
@@ -375,7 +379,3 @@ class Modes(unittest.IsolatedAsyncioTestCase):
         holder = latchd.Holder("a", 0, mode=latchd.Mode(group_size=2), drain="hand-over", successor="b")
         modes = latchd.Mode(), latchd.Mode(priority=-1, preempts=True)
         self.assertEqual(state, latchd.LatchState((holder,), ("b", "c"), modes, True))
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -126,7 +126,3 @@ class Parts(unittest.TestCase):
             at += pauses[-1]
         self.assertEqual(pauses, [0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10])
         self.assertEqual((rejoin.pause(at + 10, "ended", 0), rejoin.pause(at + 11, "evicted", 0)), (0.05, 2.5))
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,7 +1,4 @@
-"""The Python package in its process, with real nodes: forks, threads, cancellation, and the snippets of the documents.
-
-    test_process.py BINARIES [TEST …]
-"""
+"""The Python package in its process, with real nodes: forks, threads, cancellation, and the snippets of the documents."""
 import asyncio
 import gc
 import os
@@ -15,7 +12,10 @@ import threading
 from unittest import mock
 
 import latchd
-from real import PATIENCE, RENEWED, ROOT, Case, main, until
+from harness import PATIENCE, ROOT, until
+
+from .patient import RENEWED
+from .real import Case
 
 
 class Forks(Case):
@@ -362,7 +362,3 @@ class Documents(Case):
                 with self.subTest(snippet):
                     program = re.sub(r'"10\.0\.0\.11:7401[^"]*"', repr(self.nodes.endpoints), snippet)
                     self.assertRegex(self.python(prelude + program), r"^(fence|writing with token) [1-9]")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,4 @@
-"""How the Python package finds a way that works. ../renewals.py has the scenarios for all libraries."""
+"""How the Python package finds a way that works. ../scenarios/test_renewals.py has the scenarios for all libraries."""
 import asyncio
 import collections
 import contextlib
@@ -10,12 +10,16 @@ from unittest import mock
 
 import grpc
 import latchd
+import pytest
 from harness import PATIENCE, Relay, until
 from harness.scripted import Node, holding, refuse, wire
 from latchd._race import Turns
 from latchd._renewer import Renewer
 from latchd._runtime import Loop
-from patient import RENEWED
+
+from .patient import RENEWED
+
+pytestmark = pytest.mark.usefixtures("patience")
 
 
 class Proxied(Node):
@@ -168,7 +172,3 @@ class Starved(unittest.TestCase):
             turns, dues = Turns(), [number / 512 for number in range(512)]
             waits = collections.Counter(turns.take(due + lag, due, due, 10) for due in dues)
             self.assertEqual((waits[0], waits[min(lag, 0.5)]), (sent, 512 - sent))
-
-
-if __name__ == "__main__":
-    unittest.main()

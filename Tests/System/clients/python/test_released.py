@@ -1,7 +1,6 @@
 """The package still has the public API of each release. It needs no node.
 
-    test_released.py            tests the package that this Python has
-    test_released.py --print    prints its API
+    python test_released.py    prints the API of the package that this Python has
 
 released.txt has that output of all releases, and never loses a line. Each line is a fact on which a program may rely.
 A removal or a change takes a fact away. A new name, a new optional parameter or a wider annotation only adds facts.
@@ -9,7 +8,6 @@ A removal or a change takes a fact away. A new name, a new optional parameter or
 import dataclasses
 import importlib
 import inspect
-import sys
 import types
 import typing
 import unittest
@@ -196,7 +194,4 @@ class ReleasedAPI(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] == ["--print"]:
-        print(*sorted(facts()), sep="\n")
-    else:
-        unittest.main()
+    print(*sorted(facts()), sep="\n")

@@ -13,8 +13,12 @@ from unittest import mock
 import grpc
 import harness
 import latchd
+import pytest
 from harness.scripted import PATIENCE, Node, cluster_pb2, holding, refuse, wire
-from patient import RENEWED
+
+from .patient import RENEWED
+
+pytestmark = pytest.mark.usefixtures("patience")
 
 
 def until(what, condition):
@@ -464,7 +468,3 @@ class Rules(unittest.TestCase):
     def test_endpoints_are_read_as_latchctl_reads_them(self):
         with latchd.Client(f' "http://{self.node.address}/"; {self.node.address}\r', tls="") as client:
             self.assertEqual(client.latch("a").token, 1)
-
-
-if __name__ == "__main__":
-    unittest.main()

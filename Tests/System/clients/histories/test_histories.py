@@ -1,24 +1,23 @@
-"""Plays the scripted and the seeded histories with the Python core and with each further player.
-
-    judge.py [--player NAME=COMMAND]… [--seeds N | --seed N]
-"""
-import argparse
+"""Plays the scripted and the seeded histories with the core of each library."""
 import collections
+import functools
 import json
+import os
 import pathlib
-import shlex
 import subprocess
-import sys
 
-from player import Player
-from world import VALID, Violation, World
+import pytest
+from harness import tools
+from harness.team import POLLERS
+
+from .player import Player
+from .world import VALID, Violation, World
 
 # The seeds must reach these states, or they prove little.
 MARKS = {*VALID, "waiting", "pending", "deadline", "evicted", "deleted", "handed-over", "denied", "unconfirmed",
          "ended", "released", "busy", "unavailable", "limit", "used-up", "preempted", "draining", "draining group",
          "lost group", "healthy renewal", "try before the end", "try after the end"}
-# The players whose library has no streams.
-POLLING = {"java"}
+FULL_SEEDS = range(1, 3001)
 
 
 def number_or_word(text):
@@ -85,7 +84,7 @@ def renewals_of(history):
             for event, expected in history if event["do"] in ("lease", "beat", "renewed")]
 
 
-def scripted(polls=False):
+def scripted(polls):
     text = pathlib.Path(__file__).with_name("scripted.txt").read_text()
     for part in text.split("\n== ")[1:]:
         title, *lines = filter(None, part.splitlines())
@@ -131,46 +130,66 @@ def play(command, events):
     if not command:
         return list(map(Player().play, events))
     lines = "".join(json.dumps(event) + "\n" for event in events)
-    done = subprocess.run(shlex.split(command), input=lines, stdout=subprocess.PIPE, text=True, timeout=600, check=True)
+    done = subprocess.run(command, input=lines, stdout=subprocess.PIPE, text=True, timeout=600, check=True)
     states = [json.loads(line) for line in done.stdout.splitlines()]
-    if len(states) != len(events):
-        sys.exit(f"FAILED: {command} answered {len(states)} of {len(events)} events")
+    assert len(states) == len(events)
     return [state | {"members": state["members"] or []} for state in states]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--player", action="append", default=[], metavar="NAME=COMMAND")
-    parser.add_argument("--seeds", type=int, default=300)
-    parser.add_argument("--seed", type=int)
-    options = parser.parse_args()
-    seeded, reached = {}, set()
-    for seed in range(1, options.seeds + 1) if options.seed is None else [options.seed]:
-        world = World(seed)
-        try:
-            seeded[f"seed {seed}"] = world.run()
-            reached |= world.marks
-        except Violation as violation:
-            print(*(json.dumps(event) for event, _ in world.history), sep="\n")
-            sys.exit(f"FAILED: seed {seed}: {violation}")
-    if options.seed is None and options.seeds >= 300 and MARKS - reached:
-        sys.exit(f"FAILED: no seed reaches {MARKS - reached}")
-    status = 0
-    for name, _, command in (one.partition("=") for one in ["python", *options.player]):
-        polls = name in POLLING
-        histories = dict(scripted(polls)) | {title: renewals_of(one) if polls else one for title, one in seeded.items()}
-        events = [event for history in histories.values() for event, _ in history]
-        states, failures = iter(play(command, events)), {}
-        for title, history in histories.items():
-            if story := judge(history, [next(states) for _ in history], polls):
-                failures[title] = story
-        for title in sorted(failures, key=lambda title: len(failures[title]))[:3]:
-            print(f"{name}: {title}:\n{failures[title]}\n")
-        print(f"{'✘' if failures else '✔'} {name}: {len(histories) - len(failures)} of {len(histories)} histories,",
-              f"{len(events)} events", *(f"\n    failed: {title}" for title in list(failures)[:20]))
-        status |= bool(failures)
-    return status
+def check(command, histories, polls):
+    states = iter(play(command, [event for history in histories.values() for event, _ in history]))
+    stories = {title: judge(history, [next(states) for _ in history], polls) for title, history in histories.items()}
+    if failed := sorted(filter(stories.get, stories), key=lambda title: len(stories[title])):
+        shortest = "".join(f"\n\n{title}:\n{stories[title]}" for title in failed[:3])
+        pytest.fail(f"{len(failed)} of {len(histories)} histories fail: {failed[:20]}{shortest}")
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@functools.cache
+def seeded(seed):
+    """Returns the history, and the marks that it reaches."""
+    world = World(seed)
+    try:
+        return world.run(), world.marks
+    except Violation as violation:
+        print(*(json.dumps(event) for event, _ in world.history), sep="\n")
+        pytest.fail(f"seed {seed}: {violation}")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def forget_histories():
+    """So many objects would slow down the garbage collector in later tests."""
+    yield
+    seeded.cache_clear()
+
+
+@pytest.fixture(params=["python", "go", "java", "swift"])
+def library(request):
+    return request.param
+
+
+@pytest.fixture
+def player(library, programs, pytestconfig):
+    """Its command line. Python's player runs in this process."""
+    if library == "go":
+        return [tools.go_worker(*["-race"] * pytestconfig.option.full) + "-player"]
+    if library == "java":
+        return ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{tools.java_worker()}:/usr/share/java/gson.jar", "latchd.Player"]
+    return [f"{programs}/latchbench", "play"] if library == "swift" else None
+
+
+def test_scripted(library, player):
+    polls = library in POLLERS
+    check(player, dict(scripted(polls)), polls)
+
+
+def test_seeded(library, player, pytestconfig):
+    seeds = FULL_SEEDS if pytestconfig.option.full else FULL_SEEDS[:100]
+    if chosen := os.environ.get("LATCH_SEED"):
+        seeds = [int(chosen)]
+    polls, histories = library in POLLERS, {f"seed {seed}": seeded(seed)[0] for seed in seeds}
+    check(player, {title: renewals_of(one) if polls else one for title, one in histories.items()}, polls)
+
+
+@pytest.mark.full
+def test_the_seeds_reach_every_mark():
+    assert not MARKS.difference(*(seeded(seed)[1] for seed in FULL_SEEDS))

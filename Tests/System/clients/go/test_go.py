@@ -1,30 +1,23 @@
-#!/usr/bin/env python3
-"""Tests the Go package from a module outside the checkout, against real nodes.
-
-    test FOLDER_WITH_LATCHD [--all | --run=PATTERN]
-
-It runs the program and commands of Docs/Languages.md, and then the package's tests and examples. With --all it uses
-the race detector, and also tries the commands for a module proxy. With --run it runs only the tests with these names.
-"""
+"""Tests the Go package from a module outside the checkout, against real nodes. --full adds the race detector."""
 import json
 import os
 import pathlib
 import re
 import shlex
-import signal
 import subprocess
-import sys
-import tempfile
 import zipfile
 
-from harness import ROOT, expect, steady_nodes
+import pytest
+from harness import ROOT, expect, steady_nodes, tools
 
 MODULE = "example.com/latchd"
 PACKAGE = ROOT / "Clients" / "go"
+MANUAL = (ROOT / "Docs/Languages.md").read_text()
+PROGRAM = re.search(r"(?s)```go\n(.*?)```", MANUAL)[1]
 
 
 def shell(command, folder, **variables):
-    environment = {key: value for key, value in os.environ.items() if not key.startswith(("LATCHCTL_", "GOPRIVATE", "GONO"))}
+    environment = {key: value for key, value in os.environ.items() if not key.startswith(("GOPRIVATE", "GONO"))}
     environment |= {"LATCHD": str(ROOT), "GO111MODULE": "on", "GOFLAGS": "", "GOPROXY": "off", "GOWORK": "off"}
     done = subprocess.run(["sh", "-ec", command], cwd=folder, env=environment | variables,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900, check=False)
@@ -34,18 +27,14 @@ def shell(command, folder, **variables):
 
 def follow_manual(nodes, word, folder, **variables):
     """Runs the manual's program in a new folder, with the line of commands that has the word."""
-    page = (ROOT / "Docs/Languages.md").read_text()
     folder.mkdir()
-    (folder / "main.go").write_text(re.search(r"(?s)```go\n(.*?)```", page)[1])
-    line = re.search(rf"(?m)^go mod init .*{word}.*", page)
+    (folder / "main.go").write_text(PROGRAM)
+    line = re.search(rf"(?m)^go mod init .*{word}.*", MANUAL)
     expect(f"the manual has a line with `go mod init` and `{word}`", line)
     output = shell(line[0], folder, LATCHCTL_ENDPOINTS=nodes.endpoints, **variables)
     token = re.search(r"(?m)^writing with token (\d+)\n\Z", output)
     expect(f"the manual's program prints its token: {output}", token)
-    history = subprocess.run([f"{nodes.programs}/latchctl", "history", "report", "--json", "--endpoints", nodes.endpoints],
-                             capture_output=True, text=True, timeout=60, check=True).stdout
-    expect(f"the ledger has token {token[1]}: {history}", token[1] in history)
-    print(f"✔ the manual's program holds the latch after `{word}`", flush=True)
+    assert token[1] in nodes.latchctl("history", "report", "--json")
 
 
 def make_proxy(proxy, module):
@@ -73,26 +62,56 @@ def make_proxy(proxy, module):
                         archive.write(file, f"{name}@{version}{place}/{file.name}")
 
 
-def main(programs, option=""):
-    flags = "-race" if option == "--all" else ""
-    with steady_nodes(programs, is_secure=False) as nodes, tempfile.TemporaryDirectory() as temporary:
-        folder = pathlib.Path(temporary)
-        module = folder / "debian"
-        follow_manual(nodes, "debian-go", module, GOFLAGS=flags)
-        tests = f"{MODULE} {MODULE}/internal/rules"
-        if pattern := option.partition("=")[2]:
-            tests = f"-run={shlex.quote(f'^({pattern})$')} {tests} {MODULE}/latchdtest"
-        # The tests mostly wait, so all run at once.
-        print(shell(f"go test {flags} -count=1 -vet=off -parallel=32 -timeout=300s {tests}", module,
-                    LATCHD_TEST_ENDPOINTS=nodes.endpoints, LATCHD_PROGRAM=f"{nodes.programs}/latchd"), end="", flush=True)
-        if option == "--all":
-            shell(f"go vet ./... {MODULE} {MODULE}/latchdv1", module)
-            make_proxy(folder / "proxy", module)
-            follow_manual(nodes, "go mod tidy", folder / "tidy", GOPROXY=(folder / "proxy").as_uri(), GOSUMDB="off",
-                          GOMODCACHE=str(folder / "cache"), GOFLAGS="-modcacherw -trimpath")
+def selection():
+    """The arguments of `go test`. LATCH_GO_TESTS is a pattern for the names of tests, or a file such as race_test.go."""
+    packages, pattern = f"{MODULE} {MODULE}/internal/rules", os.environ.get("LATCH_GO_TESTS")
+    if not pattern:
+        return packages
+    if pattern.endswith(".go"):
+        text = "".join(file.read_text() for file in PACKAGE.rglob(pattern))
+        pattern = "|".join(re.findall(r"(?m)^func ((?:Test|Example)\w*)", text))
+    return f"-run={shlex.quote(f'^({pattern})$')} {packages} {MODULE}/latchdtest"
 
 
-if __name__ == "__main__":
-    # So that the nodes end too.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    sys.exit(main(*sys.argv[1:]) if sys.argv[1:] and re.fullmatch(r"|--all|--run=\S+", " ".join(sys.argv[2:])) else __doc__)
+@pytest.fixture(scope="module")
+def nodes(programs):
+    tools.install("clients")
+    with steady_nodes(programs, is_secure=False) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def module(tmp_path_factory):
+    tools.install("clients")
+    folder = tmp_path_factory.mktemp("module")
+    (folder / "main.go").write_text(PROGRAM)
+    shell('go mod init report && "$LATCHD/Clients/go/debian-go" replace', folder)
+    return folder
+
+
+@pytest.fixture
+def flags(pytestconfig):
+    return "-race" if pytestconfig.option.full else ""
+
+
+def test_the_manuals_program_runs_with_debians_packages(nodes, flags, tmp_path):
+    follow_manual(nodes, "debian-go", tmp_path / "debian", GOFLAGS=flags)
+
+
+def test_package(nodes, module, flags):
+    # The tests mostly wait, so all run at once.
+    output = shell(f"go test {flags} -count=1 -vet=off -parallel=32 -timeout=300s {selection()}", module,
+                   LATCHD_TEST_ENDPOINTS=nodes.endpoints, LATCHD_PROGRAM=f"{nodes.programs}/latchd")
+    assert re.search(r"(?m)^ok (?!.*no tests to run)", output), output
+
+
+@pytest.mark.full
+def test_vet_finds_nothing(module):
+    shell(f"go vet ./... {MODULE} {MODULE}/latchdv1", module)
+
+
+@pytest.mark.full
+def test_the_manuals_program_runs_with_a_module_proxy(nodes, module, tmp_path):
+    make_proxy(tmp_path / "proxy", module)
+    follow_manual(nodes, "go mod tidy", tmp_path / "tidy", GOPROXY=(tmp_path / "proxy").as_uri(), GOSUMDB="off",
+                  GOMODCACHE=str(tmp_path / "cache"), GOFLAGS="-modcacherw -trimpath")

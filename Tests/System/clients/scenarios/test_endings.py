@@ -1,6 +1,6 @@
 """The table of a block's ends, for all libraries and `latchctl run`. Each cell is a process with a README's program.
 
-A scenario is one column: what happens meanwhile. README.md has the rules that `Cell.faults` applies.
+A test is one column: what happens meanwhile. ../README.md has the rules that `Cell.faults` applies.
 """
 import json
 import resource
@@ -9,9 +9,9 @@ import sys
 import time
 import urllib.error
 import urllib.request
-from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
 from harness import PATIENCE, calm_nodes, expect, until
 from harness.asking import OPENER
 from harness.team import LONG, WORKERS, Runner
@@ -102,20 +102,22 @@ class Cell:
 
 
 class Table:
-    def __init__(self, stage, stack, meanwhile, ttl, rows):
-        # A shell's background job ignores SIGINT, and the workers would inherit that.
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-        self.stage, self.stack, self.meanwhile, self.ttl = stage, stack, meanwhile, ttl
-        self.nodes = stack.enter_context(calm_nodes(stage.nodes.programs, is_secure=False, count=1))
+    """All cells run at the same time."""
+
+    def __init__(self, stage, meanwhile, ttl, form, endings=ENDINGS):
+        limits = resource.getrlimit(resource.RLIMIT_CORE)
+        stage.stack.callback(resource.setrlimit, resource.RLIMIT_CORE, limits)
+        resource.setrlimit(resource.RLIMIT_CORE, (0, limits[1]))
+        self.stage, self.meanwhile, self.ttl = stage, meanwhile, ttl
+        self.nodes = stage.stack.enter_context(calm_nodes(stage.programs, is_secure=False, count=1))
         self.workers = []
         self.heir = self.connect("heir", [sys.executable, f"{WORKERS}/worker.py", "asyncio"])
         # `run` has no client to close, and only signals cancel it.
-        self.cells = [Cell(self, kind, form, ending) for kind, form, ending in rows
+        self.cells = [Cell(self, kind, form, ending) for kind in ("run", *stage.commands) for ending in endings
                       if kind != "run" or (meanwhile != "close" and ending != "cancel")]
 
     def start(self, name, command):
-        return Recorder(name, command, self.nodes, self.stack)
+        return Recorder(name, command, self.nodes, self.stage.stack)
 
     def connect(self, name, command):
         """Starts a worker. More than three at a time would starve each other."""
@@ -175,37 +177,18 @@ class Table:
             for cell in self.cells:
                 # A program that has ended in the outage cannot repeat its release.
                 cell.can_release &= not cell.has_exited() or "ended" in cell.term()
-        return {cell.name: ", ".join(cell.faults()) for cell in self.cells}
+        wrong = [f"\n    {cell.name}: {fault}" for cell in self.cells for fault in cell.faults()]
+        expect(f"these cells are wrong:{''.join(wrong)}", not wrong)
 
 
-def play(stage, meanwhile, ttl, forms=("lock", "elect"), ends=ENDINGS):
-    """The cells of one form run at the same time."""
-    cells = {}
-    for form in forms:
-        with ExitStack() as stack:
-            rows = [(kind, form, ending) for kind in ("run", *stage.commands) for ending in ends]
-            cells |= Table(stage, stack, meanwhile, ttl, rows).play()
-    wrong = [f"\n    {name}: {faults}" for name, faults in cells.items() if faults]
-    expect(f"{len(wrong)} of {len(cells)} cells are wrong:{''.join(wrong)}", not wrong)
-
-
-def endings(stage):
+def test_error_after_a_close(stage):
     """The short form: its TTL cannot run out."""
-    play(stage, "close", LONG, ["lock"], ["error"])
+    Table(stage, "close", LONG, "lock", ["error"]).play()
 
 
-def endings_long_step(stage):
-    play(stage, "nothing", OUTLASTED)
-
-
-def endings_close(stage):
-    play(stage, "close", OUTLASTED)
-
-
-def endings_drain(stage):
-    play(stage, "drain", OUTLASTED)
-
-
-def endings_outage(stage):
-    """The block ends while no node answers. `no_quorum` has the outage that outlasts a grant."""
-    play(stage, "outage", LONG)
+@pytest.mark.full
+@pytest.mark.parametrize("form", ["lock", "elect"])
+@pytest.mark.parametrize("meanwhile", ["nothing", "close", "drain", "outage"])
+def test_endings(stage, meanwhile, form):
+    """`test_no_quorum` has the outage that outlasts a grant."""
+    Table(stage, meanwhile, LONG if meanwhile == "outage" else OUTLASTED, form).play()

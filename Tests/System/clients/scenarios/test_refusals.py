@@ -4,6 +4,7 @@ import pathlib
 import threading
 
 import grpc
+import pytest
 from harness import PATIENCE, expect, until
 from harness.scripted import holding, refuse, wire
 from harness.team import Team
@@ -65,7 +66,7 @@ class Script:
         return {latch: self.calls(latch + name) for latch in self.team}
 
 
-def refusals(stage):
+def test_refusals(stage):
     """A call repeats its request only if that can help. An election outlasts a limit."""
     node = stage.scripted_node()
     team = stage.team(node.address_for, is_known=False)
@@ -112,7 +113,8 @@ def refusals(stage):
     expect("each library asked for one lease", len(asked) == len(team.runners) - len(racers))
 
 
-def full_latch(stage):
+@pytest.mark.full
+def test_full_latch(stage):
     """A real queue is full. A call ends at once and names the limit, and a later one gets a place."""
     places, nodes = 16_384, stage.nodes
     files = (pathlib.Path(nodes.tls, name).read_bytes() for name in ("ca.crt", "tls.key", "tls.crt"))
@@ -134,7 +136,8 @@ def full_latch(stage):
     team.held("later")
 
 
-def mixture_is_over(stage):
+@pytest.mark.full
+def test_mixture_is_over(stage):
     """A call begins after the end of a mixture, while an older comparison of the endpoints waits for a silent one."""
     def play_with(name, command):
         def status(context):

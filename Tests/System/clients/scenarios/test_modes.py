@@ -4,6 +4,7 @@ import json
 import pathlib
 
 import grpc
+import pytest
 from harness import PATIENCE, expect
 from harness.scripted import holding, refuse, wire
 from latchd.v1 import latch_pb2_grpc
@@ -27,7 +28,8 @@ def operator(stage):
         yield drain
 
 
-def readers(stage):
+@pytest.mark.full
+def test_readers(stage):
     """Readers hold together, a writer alone, and no reader passes a waiting writer."""
     team = stage.team()
     for tag in ("a", "b"):
@@ -51,7 +53,8 @@ def readers(stage):
         team.fails(f"wrong{number}", "invalid")
 
 
-def groups(stage):
+@pytest.mark.full
+def test_groups(stage):
     """A group gets all latches or none, each with its token. The loss of one ends all."""
     team = stage.team()
     team.take("one", latch="@-2")
@@ -76,7 +79,8 @@ def groups(stage):
     stage.queue_is([latch + end for latch in team for end in ("", "-2")])
 
 
-def preferred_leader(stage):
+@pytest.mark.usefixtures("plain")
+def test_preferred_leader(stage):
     """A waiter of higher priority goes first. If it preempts, an election steps down and queues again."""
     team = stage.team()
     team.send(f"elect low @ {TTL * 1000} priority=-1")
@@ -94,7 +98,8 @@ def preferred_leader(stage):
     team.held("low", above=tokens)
 
 
-def drained_hand_over(stage):
+@pytest.mark.full
+def test_drained_hand_over(stage):
     """A plain grant shows the signal and stays valid. Its release passes the latch to the named successor."""
     team = stage.team()
     team.take("a", ttl=TTL, options="also=@-2")
@@ -112,7 +117,8 @@ def drained_hand_over(stage):
     team.quiet("b")
 
 
-def forced_drains(stage):
+@pytest.mark.full
+def test_forced_drains(stage):
     """A holder with a priority that does not leave in time loses its grant, and learns why."""
     team = stage.team()
     team.take("a", ttl=TTL, options="priority=-1")
@@ -129,9 +135,10 @@ def forced_drains(stage):
     team.lost("high", "evicted")
 
 
-def asked_holder(stage, ttl=6):
+@pytest.mark.full
+def test_asked_holder(stage):
     """A preemptor asks a plain holder, and waits for its release, long after the time to drain."""
-    team = stage.team()
+    team, ttl = stage.team(), 6
     team.take("a", ttl=ttl)
     tokens = team.held("a")
     team.take("high", options="priority=1 preempt=1")
@@ -149,9 +156,10 @@ def asked_holder(stage, ttl=6):
     team.held("higher", above=tokens)
 
 
-def refused_preemption(stage, ttl=6):
+@pytest.mark.full
+def test_refused_preemption(stage):
     """No preemptor asks a holder that refuses, with or without a priority. An operator still does."""
-    team = stage.team()
+    team, ttl = stage.team(), 6
     for tag, options in (("plain", "no-preempt"), ("low", "no-preempt priority=-1")):
         team.take(tag, ttl=ttl, options=options)
         tokens, high = team.held(tag), f"above-{tag}"
@@ -167,7 +175,7 @@ def refused_preemption(stage, ttl=6):
         team.release(high)
 
 
-def modes_at_old_nodes(stage):
+def test_modes_at_old_nodes(stage):
     """An old node, an old cluster version and an answer without all grants never give a plain lock."""
     node = stage.scripted_node()
     node.has_connect = False

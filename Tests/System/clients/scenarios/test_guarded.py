@@ -9,6 +9,7 @@ import tempfile
 import threading
 
 import grpc
+import pytest
 from harness import PATIENCE, expect, until
 from harness.scripted import holding, refuse, wire
 from harness.scripted_http import Node
@@ -69,7 +70,7 @@ def take_and_release(team, tag, ttl):
     team.release(tag)
 
 
-def guarded_crash(stage):
+def test_guarded_crash(stage):
     """A killed program loses its grant and its place in a queue long before its TTL, and the history says why."""
     folder = pathlib.Path(stage.stack.enter_context(tempfile.TemporaryDirectory()))
     old = stage.team(prefix=[
@@ -99,7 +100,7 @@ def guarded_crash(stage):
     stage.teams.remove(old)
 
 
-def guard_hears(stage):
+def test_guard_hears(stage):
     """The guard knows of a lease by its first Acquire, and of its end after a clean close."""
     scene = Scene(stage)
     team, node = scene.team, scene.node
@@ -123,7 +124,7 @@ def guard_hears(stage):
     scene.has_said(team, "", " ended")
 
 
-def guard_is_deaf(stage):
+def test_guard_is_deaf(stage):
     """A guard that is missing, stopped or killed changes nothing. Each TTL needs a new lease."""
     scene = Scene(stage)
     take_and_release(scene.team, "missing", HOUR - 2)
@@ -136,7 +137,8 @@ def guard_is_deaf(stage):
     take_and_release(scene.team, "killed", HOUR)
 
 
-def guard_keeps_a_living_lease(stage):
+@pytest.mark.full
+def test_guard_keeps_a_living_lease(stage):
     """A lease that the close could not revoke has not ended."""
     scene = Scene(stage)
     scene.listen()
@@ -146,7 +148,8 @@ def guard_keeps_a_living_lease(stage):
     scene.has_said(scene.team, "")
 
 
-def guard_forgets_an_expired_lease(stage):
+@pytest.mark.full
+def test_guard_forgets_an_expired_lease(stage):
     """A lease that the close could not revoke ends with its TTL."""
     scene = Scene(stage)
     scene.listen()

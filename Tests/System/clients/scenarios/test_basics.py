@@ -1,39 +1,14 @@
-#!/usr/bin/env python3
-"""Runs one list of scenarios against client libraries, with real nodes.
-
-    scenarios.py --bin .build/debug --runner NAME=COMMAND [--runner …] [--main | SCENARIO …]
-
-All libraries go through each fault together. Every scenario leaves the cluster healthy for the next one. The
-interpreter needs the package `latchd`, for its stubs. A scripted node speaks Connect to the runner `java`.
-"""
-import argparse
+"""The plain calls, and the faults of real nodes."""
 import json
 import math
 import os
-import shlex
 import signal
 import subprocess
-import sys
 import tempfile
 import time
-from contextlib import ExitStack
 
-from endings import (
-    endings,
-    endings_close,
-    endings_drain,
-    endings_long_step,
-    endings_outage,
-)
-from guarded import (
-    guard_forgets_an_expired_lease,
-    guard_hears,
-    guard_is_deaf,
-    guard_keeps_a_living_lease,
-    guarded_crash,
-)
+import pytest
 from harness import (
-    IS_LONG,
     PATIENCE,
     RELEASED_BACKUP,
     calm_nodes,
@@ -42,73 +17,13 @@ from harness import (
     get,
     until,
 )
-from harness.scripted_http import Node
-from harness.team import LONG, Team
-from modes import (
-    asked_holder,
-    drained_hand_over,
-    forced_drains,
-    groups,
-    modes_at_old_nodes,
-    preferred_leader,
-    readers,
-    refused_preemption,
-)
-from refusals import full_latch, mixture_is_over, refusals
-from renewals import (
-    forgotten_after_an_outage,
-    forgotten_connections,
-    hung_disk_behind_a_balancer,
-    idle_stream_ends,
-    jeopardy_in_a_full_proxy,
-    late_answer,
-    late_answer_for_a_session,
-    races_leave_no_connection,
-    slow_members,
-    slow_node,
-    slow_writes,
-    two_silent_of_five,
-    unlucky_balancer,
-    unlucky_new_client,
-)
+from harness.team import LONG
 
 # The TTL of a grant that must run out.
 SHORT = 2
 
 
-class Stage:
-    """The nodes, and the teams of one scenario."""
-
-    def __init__(self, name, nodes, commands, is_timed):
-        self.name, self.nodes, self.commands, self.teams, self.is_timed = name, nodes, commands, [], is_timed
-        # It ends after the teams.
-        self.stack = ExitStack()
-
-    def team(self, endpoints=None, is_known=True, prefix=()):
-        commands = {name: [*prefix, *command] for name, command in self.commands.items()}
-        self.teams.append(Team(
-            commands, self.name, endpoints or self.nodes.endpoints, self.nodes.tls if is_known else None))
-        return self.teams[-1]
-
-    def scripted_node(self):
-        node = Node()
-        self.stack.callback(node.close)
-        return node
-
-    def queue_is(self, latches, *names):
-        for latch in latches:
-            until(f"the queue {names} of {latch}", PATIENCE,
-                  lambda latch=latch: self.nodes.participants(latch) == list(names))
-
-    def is_in_time(self, late):
-        """The histories prove when a library sets its timer. Only a quiet machine shows that the timer fires then."""
-        expect(f"the loss is signalled by the deadline: {late}", not self.is_timed or max(late.values()) <= 0.25)
-
-    def leader(self):
-        return until("a leader", PATIENCE, self.nodes.leader)
-
-
-def basics(stage):
+def test_basics(stage):
     """Take, try, wait at most, give up, publish, get and observe."""
     team = stage.team()
     team.send("get none @")
@@ -141,7 +56,8 @@ def basics(stage):
     stage.queue_is(team)
 
 
-def slots_and_interval(stage):
+@pytest.mark.usefixtures("plain")
+def test_slots_and_interval(stage):
     """Two hold at once, and a third waits for a free slot. A job that ran a moment ago is skipped."""
     team = stage.team()
     for tag, slot in (("a", "0"), ("b", "1")):
@@ -182,15 +98,16 @@ def survives(stage, node, fault, remedy):
     stage.nodes.wait()
 
 
-def killed_leader(stage):
+def test_killed_leader(stage):
     survives(stage, stage.leader(), stage.nodes.kill, stage.nodes.start)
 
 
-def frozen_node(stage):
+@pytest.mark.full
+def test_frozen_node(stage):
     survives(stage, stage.leader() % 3 + 1, stage.nodes.freeze, stage.nodes.thaw)
 
 
-def no_quorum(stage):
+def test_no_quorum(stage):
     """The loss comes at the deadline, without the network. An election goes on afterwards."""
     team, nodes = stage.team(), stage.nodes
     team.send(f"elect a @ {SHORT * 1000}")
@@ -204,7 +121,8 @@ def no_quorum(stage):
     nodes.wait()
 
 
-def outage(stage):
+@pytest.mark.full
+def test_outage(stage):
     """A try does not take an outage for a busy latch, and leaves nothing behind."""
     team, nodes = stage.team(), stage.nodes
     team.take("first", ttl=60)
@@ -221,7 +139,8 @@ def outage(stage):
     team.held("later")
 
 
-def paused_client(stage):
+@pytest.mark.usefixtures("plain")
+def test_paused_client(stage):
     """A holder that was stopped beyond its TTL knows at once that it holds nothing."""
     old, new = stage.team(), stage.team()
     old.take("old", ttl=SHORT)
@@ -237,7 +156,8 @@ def paused_client(stage):
     old.held("next")
 
 
-def eviction(stage):
+@pytest.mark.usefixtures("plain")
+def test_eviction(stage):
     """The holder learns of it long before its next renewal, keeps its other latch, and stays out for a while."""
     team = stage.team()
     team.send("elect a @ 600000")
@@ -256,7 +176,8 @@ def eviction(stage):
     team.check("other", "valid")
 
 
-def hand_over(stage):
+@pytest.mark.full
+def test_hand_over(stage):
     """An operator passes the latch on. The former holder gets it again after the new one. A deletion ends that."""
     team = stage.team()
     team.send("elect a @ 60000")
@@ -275,7 +196,7 @@ def hand_over(stage):
     team.held("a", above=tokens)
 
 
-def withdrawn_right(stage):
+def test_withdrawn_right(stage):
     """The grant ends at its deadline and names the cause. A refusal is final and has the server's message."""
     team = stage.team()
     team.take("a", ttl=9)
@@ -292,7 +213,7 @@ def withdrawn_right(stage):
     team.held("d")
 
 
-def blind_site(stage):
+def test_blind_site(stage):
     """`latchctl hold --http` says once that it may no longer observe its latch, and again when it may."""
     nodes, address = stage.nodes, f"127.0.0.1:{free_ports(1)[0]}"
 
@@ -321,7 +242,8 @@ def blind_site(stage):
     expect(f"it tells the remedy and the end once:\n{text}", text.count("access allow") == text.count("latch again") == 1)
 
 
-def returned_right(stage):
+@pytest.mark.full
+def test_returned_right(stage):
     """A right that returns before the deadline costs no latch.
 
     But `Renew` says that such a grant is gone. So a library that polls loses it, and takes the latch again.
@@ -341,7 +263,8 @@ def returned_right(stage):
     pollers.held("b", above={latch: tokens[latch] for latch in pollers})
 
 
-def rotated_certificate(stage):
+@pytest.mark.full
+def test_rotated_certificate(stage):
     """The client needs its new files, because the nodes trust only the new authority in the end."""
     team, nodes = stage.team(), stage.nodes
     team.take("a")
@@ -354,7 +277,8 @@ def rotated_certificate(stage):
     team.publish("a", "still")
 
 
-def restore(stage):
+@pytest.mark.full
+def test_restore(stage):
     """The grant ends, and the same client goes on in the restored cluster, with larger tokens."""
     team, nodes = stage.team(), stage.nodes
     team.send("elect a @ 6000")
@@ -365,16 +289,17 @@ def restore(stage):
     team.held("a", above=tokens)
 
 
-def two_clusters(stage):
+@pytest.mark.full
+def test_two_clusters(stage):
     """Endpoints of two clusters get no latch, although both have the same name."""
-    with calm_nodes(stage.nodes.programs, is_secure=False) as one, calm_nodes(one.programs, is_secure=False) as other:
-        team = stage.team(f"{one.addresses[1]},{other.addresses[2]}", is_known=False)
-        team.take("a")
-        team.fails("a", "mixed", other.addresses[2])
-        team.finish()
+    one, other = (stage.stack.enter_context(calm_nodes(stage.programs, is_secure=False)) for _ in range(2))
+    team = stage.team(f"{one.addresses[1]},{other.addresses[2]}", is_known=False)
+    team.take("a")
+    team.fails("a", "mixed", other.addresses[2])
 
 
-def level_1(stage):
+@pytest.mark.full
+def test_level_1(stage):
     """A cluster without leases serves by sessions, and refuses what they cannot do until the upgrade is finished.
 
     A library that polls has no sessions. It names the remedy, and works after the upgrade.
@@ -412,68 +337,3 @@ def level_1(stage):
         team.renewed("b", LONG)
     everybody.take("now", latch="@-new", slots=2)
     everybody.held("now")
-
-
-MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, killed_leader, no_quorum, paused_client,
-        eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes, endings, guarded_crash, guard_hears,
-        guard_is_deaf)
-OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
-          restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
-          slow_node, slow_members, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
-          asked_holder, refused_preemption, endings_long_step, endings_close, endings_drain, endings_outage, mixture_is_over,
-          jeopardy_in_a_full_proxy, idle_stream_ends, slow_writes, hung_disk_behind_a_balancer, guard_keeps_a_living_lease,
-          guard_forgets_an_expired_lease)
-# In the short form these get a single node without TLS, which halves the cost of their workers.
-PLAIN = (slots_and_interval, paused_client, eviction, preferred_leader)
-SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
-
-
-def play(name, nodes, commands, is_timed):
-    """Returns the failure, or None."""
-    stage = Stage(name, nodes, commands, is_timed)
-    try:
-        SCENARIOS[name](stage)
-        for team in stage.teams:
-            team.finish()
-    except SystemExit as failure:
-        if not isinstance(failure.code, str):
-            raise
-        return failure.code
-    finally:
-        for team in stage.teams:
-            team.kill()
-        stage.stack.close()
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--bin", required=True, help="the folder with latchd and latchctl")
-    parser.add_argument("--runner", action="append", required=True, metavar="NAME=COMMAND")
-    parser.add_argument("--main", action="store_true", help="only the scenarios of make test, and no check that needs a quiet machine")
-    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=", ".join(SCENARIOS))
-    options = parser.parse_intermixed_args()
-    if unknown := set(options.scenarios) - set(SCENARIOS):
-        parser.error(f"no such scenario: {', '.join(sorted(unknown))}")
-    commands = {name: shlex.split(command) for name, _, command in (one.partition("=") for one in options.runner)}
-    names = options.scenarios or [name for name, one in SCENARIOS.items() if one in MAIN or not options.main]
-    failed, clusters = 0, {}
-    with ExitStack() as stack:
-        for name in names:
-            began = time.monotonic()
-            is_plain = options.main and not IS_LONG and SCENARIOS[name] in PLAIN
-            if is_plain not in clusters:
-                clusters[is_plain] = stack.enter_context(calm_nodes(options.bin, not is_plain, 1 if is_plain else 3))
-            failure = play(name, clusters[is_plain], commands, is_timed=not options.main)
-            print("✘" if failure else "✔", name, f"({time.monotonic() - began:.1f} s)", failure or "", flush=True)
-            if failure:
-                # The fault may still be there.
-                stack.close()
-                failed, clusters = failed + 1, {}
-    print(f"{', '.join(commands)}: {len(names) - failed} passed, {failed} failed")
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    # So that the nodes end too.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    sys.exit(main())

@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
+import pytest
 from harness import PATIENCE, Relay, expect, until
 from harness.scripted import holding, wire
 from harness.scripted_http import Call
@@ -103,7 +104,7 @@ def expect_dials(stage, balancers, most):
     expect(f"at most {most} new connections: {dials}", not stage.is_timed or max(dials.values()) <= most)
 
 
-def unlucky_balancer(stage):
+def test_unlucky_balancer(stage):
     """The node behind one address dies, and the next connections go there too. All calls follow the one that works."""
     # The sixth connection comes too near the deadline for a busy machine.
     unlucky = 5 if stage.is_timed else 2
@@ -131,7 +132,8 @@ def unlucky_balancer(stage):
     team.held("c")
 
 
-def unlucky_new_client(stage):
+@pytest.mark.full
+def test_unlucky_new_client(stage):
     """One connection after the other would use up the time of the call."""
     team, balancers = balanced_team(stage, unlucky=6)
     team.take("a", wait=0)
@@ -140,7 +142,8 @@ def unlucky_new_client(stage):
     expect_dials(stage, balancers, 9)
 
 
-def races_leave_no_connection(stage):
+@pytest.mark.full
+def test_races_leave_no_connection(stage):
     team, balancers = balanced_team(stage)
     team.take("a", ttl=TTL)
     team.held("a")
@@ -157,7 +160,8 @@ def races_leave_no_connection(stage):
         expect(f"{name} keeps {len(left)} connections, and at most one for each lane", len(left) <= 3)
 
 
-def two_silent_of_five(stage):
+@pytest.mark.full
+def test_two_silent_of_five(stage):
     """Healthy members get no extra renewal. Then the first two that a library asks fall silent."""
     def deadlines():
         asked = time.monotonic()
@@ -185,7 +189,8 @@ def two_silent_of_five(stage):
     expect_dials(stage, balancers, 4)
 
 
-def slow_members(stage):
+@pytest.mark.full
+def test_slow_members(stage):
     """Two members overtake each other in turn. Each answers late, so neither needs a new connection."""
     def delay_first(name, _):
         if gate := gates.pop(name, None):
@@ -227,7 +232,8 @@ def queue_waiters(node, team, ttl, then):
     return streams
 
 
-def slow_node(stage, ttl=15, delay=2.5):
+@pytest.mark.full
+def test_slow_node(stage):
     """Every answer takes longer than an attempt may, and a new connection takes two such round trips.
 
     The renewals still count. So a waiter whose connection breaks must get its grant, and its release must arrive.
@@ -236,7 +242,7 @@ def slow_node(stage, ttl=15, delay=2.5):
         time.sleep(delay)
         return [holding(3)]
 
-    node = stage.scripted_node()
+    node, ttl, delay = stage.scripted_node(), 15, 2.5
     node.on_beat = lambda request: time.sleep(delay)
     team, relay = relayed_team(stage, node, 1)
     team.take("a", ttl=ttl)
@@ -252,7 +258,8 @@ def slow_node(stage, ttl=15, delay=2.5):
     until("the releases", PATIENCE, lambda: len(node.seen["release"]) >= len(team.runners))
 
 
-def slow_writes(stage):
+@pytest.mark.full
+def test_slow_writes(stage):
     """Renewals are fast. A write is answered only after the library has sent it again, and no repetition is."""
     def delay(node, kind, context):
         count, first = len(node.seen[kind]), firsts.setdefault((node, kind), context)
@@ -289,7 +296,8 @@ def slow_writes(stage):
         node.on_release = lambda _: None
 
 
-def late_answer(stage, has_leases=True):
+@pytest.mark.parametrize("has_leases", [True, pytest.param(False, marks=pytest.mark.full)], ids=["lease", "session"])
+def test_late_answer(stage, has_leases):
     """The first renewal is answered after the library has sent it again, and no other one is. It counts.
 
     It keeps the place of a waiter too, so the waiter must keep its stream: the next one would be as slow.
@@ -332,14 +340,13 @@ def late_answer(stage, has_leases=True):
     expect("no waiter has asked again", len(streams) <= len(team.runners))
 
 
-def late_answer_for_a_session(stage):
-    late_answer(stage, has_leases=False)
-
-
-def forgotten_connections(stage, outage=0, ttl=TTL):
+@pytest.mark.parametrize(("outage", "ttl"), [(0, TTL), (1.7, 5)], ids=["plain", "after_an_outage"])
+@pytest.mark.full
+def test_forgotten_connections(stage, outage, ttl):
     """The connections to all four addresses fall silent, but new ones work. That costs no latch."""
     team, relay = relayed_team(stage, stage.scripted_node(), 4)
     if outage:
+        # Its length must not count as the network's round trip.
         relay.answers.clear()
         team.take("early")
         threading.Timer(outage, relay.heal).start()
@@ -350,11 +357,6 @@ def forgotten_connections(stage, outage=0, ttl=TTL):
     relay.forget()
     team.renewed("a", ttl)
     team.release("a")
-
-
-def forgotten_after_an_outage(stage):
-    """The connections were made during an outage. Its length must not count as the network's round trip."""
-    forgotten_connections(stage, outage=1.7, ttl=5)
 
 
 def proxied_team(stage):
@@ -368,7 +370,8 @@ def proxied_team(stage):
     return node, team, streams
 
 
-def jeopardy_in_a_full_proxy(stage):
+@pytest.mark.full
+def test_jeopardy_in_a_full_proxy(stage):
     """The node cannot renew for a moment, and only the open streams still reach it.
 
     A library that polls has no stream to keep its place in a proxy. So it meets only the node's refusals.
@@ -389,7 +392,8 @@ def jeopardy_in_a_full_proxy(stage):
     team.renewed("a", TTL)
 
 
-def idle_stream_ends(stage):
+@pytest.mark.full
+def test_idle_stream_ends(stage):
     """A proxy ends the stream, or the idle connections, between two renewals. That moves no waiter."""
     node, team, streams = proxied_team(stage)
     waiters = queue_waiters(node, team, TTL, node.stay)
@@ -402,7 +406,8 @@ def idle_stream_ends(stage):
     expect("no waiter has left its stream", all(waiter.is_active() for waiter in waiters))
 
 
-def hung_disk_behind_a_balancer(stage):
+@pytest.mark.full
+def test_hung_disk_behind_a_balancer(stage):
     """The first connection of each request leads to a node that refuses as overloaded."""
     def answer(request, context):
         if hung.setdefault(request.latch.name, context.peer()) == context.peer():
