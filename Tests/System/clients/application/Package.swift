@@ -1,8 +1,8 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// An application that depends on latchd. `run` copies it out of the checkout, and adds a target for
-// each name in OWN_TARGETS.
+// An application that depends on latchd. Its test copies it out of the checkout, and adds a target
+// for each name in OWN_TARGETS.
 let own: [String] = (Context.environment["OWN_TARGETS"] ?? "").split(separator: " ").map { "\($0)" }
 
 let package = Package(

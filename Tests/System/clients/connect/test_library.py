@@ -1,17 +1,16 @@
 """The client of PyPI's connectrpc, with its defaults (protobuf, gzip) and with JSON."""
 import base64
 import json
-import os
-import unittest
 from pathlib import Path
 from typing import Any
 
+import pytest
 from connectrpc.client import ConnectClientSync
 from connectrpc.code import Code
 from connectrpc.codec import proto_json_codec
 from connectrpc.errors import ConnectError
 from connectrpc.method import IdempotencyLevel, MethodInfo, StreamType
-from harness import PATIENCE, ROOT, Latchd, calm_nodes
+from harness import PATIENCE, ROOT, Latchd
 from harness.latchd import CALM_RAFT
 from protobuf.wkt import FileDescriptorSet
 from pyqwest import HTTPVersion, SyncClient, SyncHTTPTransport
@@ -44,63 +43,61 @@ def outcome(client: ConnectClientSync, name: str, /, **fields: object) -> tuple[
     return None
 
 
-class Library(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls) -> None:
-        plain, secure = (cls.enterClassContext(calm_nodes(os.environ["LATCHD_PROGRAMS"], tls, 1)) for tls in (False, True))
-        files = Path(secure.folder, "admin")
-        tls = {"tls_ca_cert": "ca.crt", "tls_cert": "tls.crt", "tls_key": "tls.key"}
-        ways = [
-            (plain, None), (plain, SyncClient(SyncHTTPTransport(http_version=HTTPVersion.HTTP2))),
-            (secure, SyncClient(SyncHTTPTransport(**{key: (files / name).read_bytes() for key, name in tls.items()}))),
-        ]
-        cls.clients = [
-            ConnectClientSync(f"{nodes.scheme}://{nodes.endpoints}", codec=codec, http_client=http)
-            for nodes, http in ways for codec in (None, proto_json_codec())
-        ]
+@pytest.fixture(scope="module")
+def clients(plain, secure):
+    files = {"tls_ca_cert": "ca.crt", "tls_cert": "tls.crt", "tls_key": "tls.key"}
+    tls = {key: Path(secure.folder, "admin", name).read_bytes() for key, name in files.items()}
+    ways = [(plain, None), (plain, SyncClient(SyncHTTPTransport(http_version=HTTPVersion.HTTP2))),
+            (secure, SyncClient(SyncHTTPTransport(**tls)))]
+    return [ConnectClientSync(f"{nodes.scheme}://{nodes.endpoints}", codec=codec, http_client=http)
+            for nodes, http in ways for codec in (None, proto_json_codec())]
 
-    def test_every_unary_method_is_served_alike_in_all_forms(self) -> None:
-        for name in (name for name, method in METHODS.items() if method.stream_type == StreamType.UNARY):
-            with self.subTest(name):
-                first, *others = (outcome(client, name) for client in self.clients)
-                self.assertIn(first and first[0], (None, Code.INVALID_ARGUMENT, Code.NOT_FOUND, Code.FAILED_PRECONDITION))
-                # Only the secure node has had a change of its rules.
-                if name != "ChangeAccess":
-                    self.assertEqual(others, [first] * len(others))
 
-    def test_a_lock_cycle_keeps_names_and_large_numbers(self) -> None:
-        text = 'a\r\n"\\ é\U0001f512='
-        latch = {"namespace": "default", "name": text}
-        for client in self.clients:
-            lease = str(call(client, "GrantLease", ttlMs=600_000).lease_id)
-            call(client, "PollAcquire", acquire={"leaseId": lease, "requestId": 1, "latch": latch, "participant": text})
-            self.assertEqual(call(client, "GetLatch", **latch).latch.name, text)
-            self.assertTrue(call(client, "PollLatch", latch=latch).changed)
-            self.assertFalse(call(client, "PollLease", leaseId=lease, pollMs=1).changed)
-            self.assertGreater(call(client, "Renew", leaseId=lease).valid_for_ms, 0)
-            call(client, "Release", leaseId=lease, requestId=1)
-            call(client, "RevokeLease", leaseId=lease)
-            self.assertEqual(outcome(client, "Renew", leaseId=lease), (Code.FAILED_PRECONDITION, {"reason": "unknown-session"}))
+def test_a_lock_cycle_keeps_names_and_large_numbers(clients):
+    text = 'a\r\n"\\ é\U0001f512='
+    latch = {"namespace": "default", "name": text}
+    for client in clients:
+        lease = str(call(client, "GrantLease", ttlMs=600_000).lease_id)
+        call(client, "PollAcquire", acquire={"leaseId": lease, "requestId": 1, "latch": latch, "participant": text})
+        assert call(client, "GetLatch", **latch).latch.name == text
+        assert call(client, "PollLatch", latch=latch).changed
+        assert not call(client, "PollLease", leaseId=lease, pollMs=1).changed
+        assert call(client, "Renew", leaseId=lease).valid_for_ms > 0
+        call(client, "Release", leaseId=lease, requestId=1)
+        call(client, "RevokeLease", leaseId=lease)
+        assert outcome(client, "Renew", leaseId=lease) == (Code.FAILED_PRECONDITION, {"reason": "unknown-session"})
 
-    def test_a_stream_names_its_unary_twin(self) -> None:
-        for client in self.clients:
-            with self.assertRaisesRegex(ConnectError, "call PollLatch") as caught:
-                list(client.execute_server_stream(request=METHODS["Observe"].input(), method=METHODS["Observe"]))
-            self.assertEqual(caught.exception.code, Code.UNIMPLEMENTED)
 
-    def test_a_node_without_a_quorum_invites_a_repetition(self) -> None:
-        with Latchd(os.environ["LATCHD_PROGRAMS"]) as nodes:
-            nodes.kill(2)
-            nodes.kill(3)
-            code, detail = outcome(ConnectClientSync(f"http://{nodes.addresses[1]}"), "GrantLease")
-        self.assertEqual((code, detail["retryAfterMs"]), (Code.UNAVAILABLE, 50))
+@pytest.mark.parametrize("name", [name for name, method in METHODS.items() if method.stream_type == StreamType.UNARY])
+def test_every_unary_method_is_served_alike_in_all_forms(clients, name):
+    first, *others = (outcome(client, name) for client in clients)
+    assert (first and first[0]) in (None, Code.INVALID_ARGUMENT, Code.NOT_FOUND, Code.FAILED_PRECONDITION)
+    # Only the secure node has had a change of its rules.
+    if name != "ChangeAccess":
+        assert others == [first] * len(others)
 
-    def test_a_node_that_stops_being_ready_gives_a_waiting_renewal_back(self) -> None:
-        with Latchd(os.environ["LATCHD_PROGRAMS"], settings=CALM_RAFT + "limits: {request_timeout: 60s}\n") as nodes:
-            leader = nodes.await_leader()
-            client = ConnectClientSync(f"http://{nodes.addresses[leader]}")
-            lease = call(client, "GrantLease", ttlMs=600_000).lease_id
-            for node in set(nodes.ids) - {leader}:
-                nodes.freeze(node)
-            with self.assertRaisesRegex(ConnectError, "renew at another one"):
-                call(client, "Renew", leaseId=lease)
+
+def test_a_stream_names_its_unary_twin(clients):
+    for client in clients:
+        with pytest.raises(ConnectError, match="call PollLatch") as caught:
+            list(client.execute_server_stream(request=METHODS["Observe"].input(), method=METHODS["Observe"]))
+        assert caught.value.code == Code.UNIMPLEMENTED
+
+
+def test_a_node_without_a_quorum_invites_a_repetition(programs):
+    with Latchd(programs) as nodes:
+        nodes.kill(2)
+        nodes.kill(3)
+        code, detail = outcome(ConnectClientSync(f"http://{nodes.addresses[1]}"), "GrantLease")
+    assert (code, detail["retryAfterMs"]) == (Code.UNAVAILABLE, 50)
+
+
+def test_a_node_that_stops_being_ready_gives_a_waiting_renewal_back(programs):
+    with Latchd(programs, settings=CALM_RAFT + "limits: {request_timeout: 60s}\n") as nodes:
+        leader = nodes.await_leader()
+        client = ConnectClientSync(f"http://{nodes.addresses[leader]}")
+        lease = call(client, "GrantLease", ttlMs=600_000).lease_id
+        for node in set(nodes.ids) - {leader}:
+            nodes.freeze(node)
+        with pytest.raises(ConnectError, match="renew at another one"):
+            call(client, "Renew", leaseId=lease)

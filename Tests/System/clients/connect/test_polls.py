@@ -1,23 +1,26 @@
-#!/usr/bin/env python3
-"""The calls of Clients/README.md against real nodes, and Examples/node, which is written by that page.
-
-    test_polls.py FOLDER [TEST…]      FOLDER has latchd and latchctl
-"""
+"""The calls of Clients/README.md against real nodes, and Examples/node, which is written by that page."""
 import http.client
 import json
-import os
+import re
 import shutil
 import socket
 import ssl
 import subprocess
-import sys
 import time
-import unittest
 from pathlib import Path
 
-from harness import PATIENCE, ROOT, Latchd, Relay, calm_nodes, steady_nodes, until
+import pytest
+from harness import (
+    PATIENCE,
+    ROOT,
+    Latchd,
+    Relay,
+    calm_nodes,
+    steady_nodes,
+    tools,
+    until,
+)
 
-PROGRAMS = sys.argv.pop(1)
 LONG = 600_000
 
 
@@ -40,13 +43,16 @@ def ask(address, method, headers=(), **body):
     return Call(address, method, headers, **body).answer()
 
 
-class Calls(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.nodes = cls.enterClassContext(steady_nodes(PROGRAMS, is_secure=False))
+@pytest.fixture(scope="class")
+def steady(programs):
+    with steady_nodes(programs, is_secure=False) as nodes:
+        yield nodes
 
-    def setUp(self):
-        self.name, self.turn = self.id(), 0
+
+class TestCalls:
+    @pytest.fixture(autouse=True)
+    def own_lease(self, request, steady):
+        self.nodes, self.name, self.turn = steady, request.node.name, 0
         self.lease = self.ask("GrantLease", ttlMs=LONG)["leaseId"]
 
     @property
@@ -73,27 +79,27 @@ class Calls(unittest.TestCase):
 
     def verdicts(self, *grants):
         answer = self.ask("Renew", leaseId=self.lease, grants=grants)
-        self.assertLess(int(answer["validForMs"]), LONG)
+        assert int(answer["validForMs"]) < LONG
         return [(one["state"].removeprefix("GRANT_STATE_"), one.get("reason"), one.get("rejoinAfterMs"))
                 for one in answer["grants"]]
 
     def release(self, number):
-        self.assertIn("index", self.ask("Release", leaseId=self.lease, requestId=number))
+        assert "index" in self.ask("Release", leaseId=self.lease, requestId=number)
 
     def await_queue(self, *names):
         until(f"the queue {names}", PATIENCE, lambda: self.nodes.participants(self.name) == list(names))
 
     def test_a_repeated_poll_keeps_its_place_and_a_grant_ends_its_wait(self):
         self.hold(1)
-        self.assertEqual(self.state(2, 50), "QUEUED")
+        assert self.state(2, 50) == "QUEUED"
         third = self.poll(3, LONG)
         self.await_queue("p1", "p2", "p3")
         self.poll(2, LONG).connection.close()
         self.release(1)
-        self.assertEqual(self.state(2), "HOLDING")
+        assert self.state(2) == "HOLDING"
         self.release(2)
-        self.assertEqual(third.answer()["state"], "ACQUIRE_STATE_HOLDING")
-        self.assertEqual(self.state(2), "OUT")
+        assert third.answer()["state"] == "ACQUIRE_STATE_HOLDING"
+        assert self.state(2) == "OUT"
 
     def test_a_repeated_poll_writes_only_if_it_changes_something(self):
         grant, group = self.hold(1, keepsGrant=True), {"also": [self.latch | {"name": "beside"}]}
@@ -104,51 +110,51 @@ class Calls(unittest.TestCase):
                 return self.poll(number, **more).answer() == self.poll(number, **more).answer()
 
             until(f"two answers to poll {number} with one index", PATIENCE, is_read)
-        self.assertEqual(self.poll(2, participant="other").answer(), "invalid")
+        assert self.poll(2, participant="other").answer() == "invalid"
         self.state(2, priority=1, preemptDrainMs=LONG)
-        self.assertEqual(self.verdicts(grant)[0][0], "DRAINING")
+        assert self.verdicts(grant)[0][0] == "DRAINING"
         waiting = self.poll(2, LONG, priority=1, preemptDrainMs=LONG)
         self.release(1)
-        self.assertEqual(waiting.answer()["state"], "ACQUIRE_STATE_HOLDING")
+        assert waiting.answer()["state"] == "ACQUIRE_STATE_HOLDING"
 
     def test_a_half_closed_poll_is_answered_at_once(self):
         self.hold(1)
         call = self.poll(2, LONG)
         call.connection.sock.shutdown(socket.SHUT_WR)
-        self.assertEqual(call.answer()["state"], "ACQUIRE_STATE_QUEUED")
+        assert call.answer()["state"] == "ACQUIRE_STATE_QUEUED"
 
     def test_an_empty_identity_is_none(self):
-        self.assertIn("identity", ask(self.nodes.addresses[1], "Identify", {"latchd-identity": ""}))
+        assert "identity" in ask(self.nodes.addresses[1], "Identify", {"latchd-identity": ""})
 
-    def test_a_flood_of_empty_entries_is_refused_before_it_is_decoded(self):
+    def test_a_flood_of_empty_entries_is_refused_before_it_is_decoded(self, stack):
         # The second flood follows an unknown group, and the third lies in many small messages that are merged.
         for method, body in (("Renew", b"\x12\0" * 70_000), ("Renew", b"\x7b\x7c" + b"\x12\0" * 70_000),
                              ("PollAcquire", (b"\x0a\x64" + b"\x6a\0" * 50) * 1400)):
             connection = http.client.HTTPConnection(self.nodes.addresses[1], timeout=PATIENCE)
-            self.addCleanup(connection.close)
+            stack.callback(connection.close)
             connection.request("POST", f"/latchd.v1.LatchService/{method}", body, {"content-type": "application/proto"})
-            self.assertIn("more than 65536 entries", json.load(connection.getresponse())["message"])
+            assert "more than 65536 entries" in json.load(connection.getresponse())["message"]
 
     def test_all_modes_work(self):
-        self.assertEqual([self.state(1, shared=True), self.state(2, shared=True)], ["HOLDING"] * 2)
-        self.assertEqual([self.state(3, LONG, waitMs=0), self.state(4, LONG, waitMs=20)], ["BUSY"] * 2)
-        self.assertEqual(self.state(5, minIntervalMs=LONG), "SKIPPED")
-        self.assertEqual(self.poll(6, slots=2).answer(), "slots-mismatch")
-        self.assertEqual(len(self.poll(7, shared=True, also=[self.latch | {"name": "second"}]).answer()["grants"]), 2)
+        assert [self.state(1, shared=True), self.state(2, shared=True)] == ["HOLDING"] * 2
+        assert [self.state(3, LONG, waitMs=0), self.state(4, LONG, waitMs=20)] == ["BUSY"] * 2
+        assert self.state(5, minIntervalMs=LONG) == "SKIPPED"
+        assert self.poll(6, slots=2).answer() == "slots-mismatch"
+        assert len(self.poll(7, shared=True, also=[self.latch | {"name": "second"}]).answer()["grants"]) == 2
         self.name += "-slots"
-        self.assertEqual([self.poll(n, slots=2).answer().get("slot", 0) for n in (10, 11)], [0, 1])
+        assert [self.poll(n, slots=2).answer().get("slot", 0) for n in (10, 11)] == [0, 1]
 
     def test_a_renewal_tells_of_each_grant_and_a_poll_of_the_lease_tells_when(self):
         calm, asked = self.hold(1, latch=self.latch | {"name": "calm"}), self.hold(2, hearsDrain=True)
-        self.assertEqual(self.ask("PollLease", leaseId=self.lease, pollMs=20), {})
+        assert self.ask("PollLease", leaseId=self.lease, pollMs=20) == {}
         poll = self.send("PollLease", leaseId=self.lease, pollMs=LONG)
         self.state(3, priority=1, preemptDrainMs=LONG)
         version = poll.answer()["version"]
-        self.assertEqual(self.verdicts(calm, asked), [("VALID", None, None), ("DRAINING", None, 100)])
-        self.assertEqual(self.ask("PollLease", leaseId=self.lease, version=version, pollMs=0), {"version": version})
+        assert self.verdicts(calm, asked) == [("VALID", None, None), ("DRAINING", None, 100)]
+        assert self.ask("PollLease", leaseId=self.lease, version=version, pollMs=0) == {"version": version}
         self.ask("Evict", latch=self.latch, participant="p2")
-        self.assertTrue(self.ask("PollLease", leaseId=self.lease, version=version, pollMs=LONG)["changed"])
-        self.assertEqual(self.verdicts(asked, calm), [("GONE", "evicted", 2500), ("VALID", None, None)])
+        assert self.ask("PollLease", leaseId=self.lease, version=version, pollMs=LONG)["changed"]
+        assert self.verdicts(asked, calm) == [("GONE", "evicted", 2500), ("VALID", None, None)]
 
     def test_the_end_of_a_lease_ends_its_calls(self):
         self.hold(1, leaseId=self.ask("GrantLease", ttlMs=LONG)["leaseId"])
@@ -156,22 +162,22 @@ class Calls(unittest.TestCase):
         self.await_queue("p1", "p2")
         self.ask("RevokeLease", leaseId=self.lease)
         calls += [self.send("Renew", leaseId=self.lease), self.send("PollLease", leaseId=self.lease), self.poll(2)]
-        self.assertEqual([call.answer() for call in calls], ["unknown-session"] * 5)
+        assert [call.answer() for call in calls] == ["unknown-session"] * 5
 
     def test_a_poll_of_a_latch_misses_no_change(self):
         def after(last, poll=LONG):
             return self.send("PollLatch", latch=self.latch, version=last.get("version", ""), pollMs=poll)
 
         missing = after({}).answer()
-        self.assertNotIn("state", missing)
+        assert "state" not in missing
         poll = after(missing)
         self.hold(1)
         held = poll.answer()
-        self.assertEqual((held["changed"], held["state"]["holder"]), (True, "p1"))
-        self.assertNotIn("changed", after(held, 20).answer())
+        assert (held["changed"], held["state"]["holder"]) == (True, "p1")
+        assert "changed" not in after(held, 20).answer()
         self.release(1)
         self.hold(2, participant="p1")
-        self.assertEqual(int(after(held).answer()["state"]["term"]), int(held["state"]["term"]) + 1)
+        assert int(after(held).answer()["state"]["term"]) == int(held["state"]["term"]) + 1
 
     def test_bad_requests_are_refused(self):
         grant = {"requestId": 1, "fencingToken": 1}
@@ -182,14 +188,10 @@ class Calls(unittest.TestCase):
         calls += [self.send("PollLease", leaseId=self.lease, version="1" * 65),
                   self.send("PollLatch", latch=self.latch, version="1" * 65)]
         calls += [self.send("Identify", identity=self.ask("Renew", leaseId=self.lease)["identity"], withinMs=500)]
-        self.assertEqual([call.answer() for call in calls], ["invalid"] * 12)
+        assert [call.answer() for call in calls] == ["invalid"] * 12
 
 
-class Certificates(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.nodes = cls.enterClassContext(calm_nodes(PROGRAMS, count=1))
-
+class TestCertificates:
     def ask(self, method, who="app", **body):
         """Ends its side of the connection after the request, and reads to the end of the other side."""
         folder, text = f"{self.nodes.folder}/{who}", json.dumps(body)
@@ -202,22 +204,24 @@ class Certificates(unittest.TestCase):
             socket.socket.shutdown(link, socket.SHUT_WR)
             return json.loads(b"".join(iter(link.recv, b"")).split(b"\r\n\r\n")[1])
 
-    def test_a_repeated_poll_needs_its_owner_and_its_right_and_restores_a_withdrawn_grant(self):
+    def test_a_repeated_poll_needs_its_owner_and_its_right_and_restores_a_withdrawn_grant(self, secure):
+        self.nodes = secure
         lease = self.ask("GrantLease", ttlMs=LONG)["leaseId"]
         acquire = {"leaseId": lease, "requestId": 1, "latch": {"namespace": "default", "name": "a"}, "participant": "p"}
         grants = [{"requestId": 1, "fencingToken": self.ask("PollAcquire", acquire=acquire)["fencingToken"]}]
-        self.assertEqual(self.ask("PollAcquire", "admin", acquire=acquire)["code"], "failed_precondition")
+        assert self.ask("PollAcquire", "admin", acquire=acquire)["code"] == "failed_precondition"
         self.nodes.latchctl("access", "drop", "app")
-        self.assertEqual(self.ask("PollAcquire", acquire=acquire)["code"], "permission_denied")
-        self.assertEqual(self.ask("Renew", leaseId=lease, grants=grants)["grants"][0]["state"], "GRANT_STATE_GONE")
+        assert self.ask("PollAcquire", acquire=acquire)["code"] == "permission_denied"
+        assert self.ask("Renew", leaseId=lease, grants=grants)["grants"][0]["state"] == "GRANT_STATE_GONE"
         self.nodes.allow()
         self.ask("PollAcquire", acquire=acquire)
-        self.assertEqual(self.ask("Renew", leaseId=lease, grants=grants)["grants"][0]["state"], "GRANT_STATE_VALID")
+        assert self.ask("Renew", leaseId=lease, grants=grants)["grants"][0]["state"] == "GRANT_STATE_VALID"
 
 
-class Identity(unittest.TestCase):
-    def setUp(self):
-        self.nodes = self.enterContext(Latchd(PROGRAMS, 1))
+class TestIdentity:
+    @pytest.fixture(autouse=True)
+    def own_node(self, programs, stack):
+        self.nodes = stack.enter_context(Latchd(programs, 1))
         self.address = self.nodes.addresses[1]
         self.identity = ask(self.address, "Identify")["identity"]
 
@@ -228,19 +232,19 @@ class Identity(unittest.TestCase):
 
     def test_it_outlasts_a_restart_but_no_new_bootstrap(self):
         self.nodes.restart()
-        self.assertEqual(self.refusals(), [])
+        assert self.refusals() == []
         self.nodes.kill(1)
         self.nodes.wipe(1)
         self.nodes.begin()
-        self.assertEqual(self.refusals(), ["other-cluster"] * 2)
+        assert self.refusals() == ["other-cluster"] * 2
 
     def test_it_ends_with_a_restore(self):
         self.nodes.latchctl("backup", "copy.latch")
         self.nodes.restore("copy.latch")
-        self.assertEqual(self.refusals(), ["other-cluster"] * 2)
+        assert self.refusals() == ["other-cluster"] * 2
 
-    def test_a_cloned_machine_is_another_cluster(self):
-        clone = self.enterContext(Latchd(PROGRAMS, 1))
+    def test_a_cloned_machine_is_another_cluster(self, programs, stack):
+        clone = stack.enter_context(Latchd(programs, 1))
         for nodes in (self.nodes, clone):
             nodes.kill(1)
         clone.wipe(1)
@@ -256,69 +260,69 @@ class Identity(unittest.TestCase):
         until("the refusal", PATIENCE, lambda: compared() == "other-cluster")
 
 
-class NodeWorker(unittest.TestCase):
+class TestNodeWorker:
     SCRIPT = f"{ROOT}/Examples/node/worker.mjs"
+
+    @pytest.fixture(autouse=True)
+    def node_js(self):
+        tools.install("clients")
 
     def start(self, name, endpoints, ttl):
         self.log = Path(self.nodes.folder, "workers.log")
         with self.log.open("ab") as log:
             self.nodes.clients[name] = subprocess.Popen(
                 [self.SCRIPT, "--name", name, "--endpoints", endpoints, "--ttl", str(ttl), "--tls", self.nodes.tls or ""],
-                stdout=log, stderr=log, env=os.environ | {"LATCHCTL_ENDPOINTS": ""})
+                stdout=log, stderr=log)
 
     def read(self, text):
         until(f"the line {text!r}", PATIENCE, lambda: text in self.log.read_text())
         return self.log.read_text()
 
     def test_it_has_at_most_150_lines(self):
-        self.assertLessEqual(len(Path(self.SCRIPT).read_text().splitlines()), 150)
+        assert len(Path(self.SCRIPT).read_text().splitlines()) <= 150
 
-    def test_it_reads_the_endpoints_of_its_folder_and_a_drain_is_no_success(self):
-        self.nodes = self.enterContext(calm_nodes(PROGRAMS, count=1))
+    def test_it_reads_the_endpoints_of_its_folder_and_a_drain_is_no_success(self, programs, stack):
+        self.nodes = stack.enter_context(calm_nodes(programs, count=1))
         Path(self.nodes.tls, "endpoints").write_text(f"{self.nodes.endpoints}\n")
         self.nodes.latchctl("expect", "node-worker", "--success-every", "1d")
         self.start("ada", "", 600)
         self.read("ada works")
         self.nodes.latchctl("pause", "node-worker", "--reason", "repair", "--drain", "50s")
-        self.assertIsNone(json.loads(self.nodes.latchctl("get", "node-worker", "--json"))["job"].get("last_success_ms"))
+        assert json.loads(self.nodes.latchctl("get", "node-worker", "--json"))["job"].get("last_success_ms") is None
 
-    def test_a_holder_and_a_waiter_outlast_their_node(self):
-        self.nodes = self.enterContext(calm_nodes(PROGRAMS))
+    def test_a_holder_and_a_waiter_outlast_their_node(self, programs, stack):
+        self.nodes = stack.enter_context(calm_nodes(programs))
         self.start("ada", self.nodes.endpoints_from_leader(), 600)
         self.read("ada works")
         self.start("bob", self.nodes.endpoints_from_leader(), 600)
         until("the waiter", PATIENCE, lambda: self.nodes.participants("node-worker") == ["ada", "bob"])
         self.nodes.kill(self.nodes.await_leader())
         self.nodes.await_leader()
-        self.assertNotIn("stops", self.log.read_text())
+        assert "stops" not in self.log.read_text()
         self.nodes.leave("ada")
-        self.assertRegex(self.read("bob works"), r"\A(\d+ ada works\n)+\d+ ada stops\n\d+ bob works")
+        assert re.search(r"\A(\d+ ada works\n)+\d+ ada stops\n\d+ bob works", self.read("bob works"))
 
-    def test_a_holder_that_is_cut_off_stops_by_its_own_clock(self):
-        self.nodes = self.enterContext(Latchd(PROGRAMS, 1))
+    def test_a_holder_that_is_cut_off_stops_by_its_own_clock(self, programs, stack):
+        self.nodes = stack.enter_context(Latchd(programs, 1))
         relay = Relay(self.nodes.client.values())
-        self.addCleanup(relay.close)
+        stack.callback(relay.close)
         self.start("ada", relay.endpoints, 3)
         self.read("ada works")
         relay.answers.clear()
         relay.requests.clear()
         self.start("bob", f"http://{self.nodes.endpoints}/", 600)
         self.read("ada stops")
-        self.assertNotIn("ada works", self.read("bob works").split("bob works", 1)[1])
+        assert "ada works" not in self.read("bob works").split("bob works", 1)[1]
 
-    def test_it_takes_no_latch_from_two_clusters(self):
-        self.nodes, other = (self.enterContext(Latchd(PROGRAMS, 1)) for _ in range(2))
+    def test_it_takes_no_latch_from_two_clusters(self, programs, stack):
+        self.nodes, other = (stack.enter_context(Latchd(programs, 1)) for _ in range(2))
         self.start("ada", f"{self.nodes.endpoints},{other.endpoints}", 600)
-        self.assertNotIn("works", self.read("two clusters"))
+        assert "works" not in self.read("two clusters")
 
-    def test_it_stops_when_a_silent_endpoint_turns_out_to_be_another_cluster(self):
-        self.nodes, other = (self.enterContext(Latchd(PROGRAMS, 1)) for _ in range(2))
+    def test_it_stops_when_a_silent_endpoint_turns_out_to_be_another_cluster(self, programs, stack):
+        self.nodes, other = (stack.enter_context(Latchd(programs, 1)) for _ in range(2))
         other.freeze(1)
         self.start("ada", f"{self.nodes.endpoints},{other.endpoints}", 3)
         self.read("ada works")
         other.thaw(1)
-        self.assertIn("ada stops", self.read("two clusters"))
-
-
-if __name__ == "__main__":
-    unittest.main()
+        assert "ada stops" in self.read("two clusters")

@@ -5,8 +5,9 @@ import threading
 import time
 
 import grpc
-from judge import ENDS, TTL
-from wire import HAS_LEADER
+
+from .judge import ENDS, TTL
+from .wire import HAS_LEADER
 
 RENEWAL_PAUSE = 2
 

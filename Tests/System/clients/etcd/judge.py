@@ -23,7 +23,7 @@ A record is `SECONDS WHO WORD ARGUMENT…`. WHO is a queue, or `QUEUE:CLIENT`. A
 Other words only tell the story. A record may be late by any time, so no rule takes a delay for a fault.
 
 The judge looks for two holders, a stuck queue, a dead key, an observer that ended or missed the last leader, a fencing
-number that fell, and a lock, a wait or a place that was lost without a cause. `make test` only feeds it samples.
+number that fell, and a lock, a wait or a place that was lost without a cause. test_judge.py feeds it samples.
 """
 import math
 from collections import defaultdict

@@ -6,11 +6,12 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
-from actors import CONTENDERS, OBSERVERS, Caller, short
 from harness import NODES, Failure
-from judge import TTL, Record, Story
-from trial import Trial, until
-from wire import HAS_LEADER, under
+
+from .actors import CONTENDERS, OBSERVERS, Caller, short
+from .judge import TTL, Record, Story
+from .trial import Trial, until
+from .wire import HAS_LEADER, under
 
 # The driver counts its reads, so it is more patient on a slow machine. Together they outlast two TTLs.
 PAUSE, READS = 0.5, 5 * TTL

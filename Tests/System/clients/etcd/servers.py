@@ -4,7 +4,8 @@ from pathlib import Path
 
 import grpc
 from harness import NODES, Etcd, Latchd, NoAnswer, until
-from wire import PATIENCE, Client, outcome
+
+from .wire import PATIENCE, Client, outcome
 
 HERE = Path(__file__).resolve().parent
 NAMESPACE = "etcd.v3"

@@ -1,48 +1,84 @@
-"""The list of checks, and what one check works with."""
+"""What one test works with, and on which servers it runs."""
+import functools
+import itertools
 import os
 import queue
 import signal
 import subprocess
 import tempfile
 import threading
-from collections.abc import Callable
+import warnings
 from contextlib import ExitStack
-from dataclasses import dataclass
 
 import harness
-from harness import Failure
-from servers import HERE
-from wire import PATIENCE
+import pytest
+from harness import ROOT, Failure, tools
 
-# Tests/System/clients/etcd/run installs the clients there.
-BUILD = HERE.parents[2] / ".build"
+from .servers import HERE
+from .wire import PATIENCE
 
-
-@dataclass
-class Check:
-    """The docstring of `run` is the promise."""
-
-    run: Callable
-    # It is a part of `make test`.
-    short: bool = False
-    # It does not apply to etcd.
-    latchd: bool = False
-    # It runs only with certificates (True), or only without (False).
-    secure: bool | None = None
-    # It disturbs other checks, or they disturb it.
-    alone: bool = False
-    # The number of elections that it causes, if it runs alone and that is known.
-    elections: int | None = None
+GO_CLIENT = ROOT / ".build/etcd/goclient"
+ENVIRONMENTS = {
+    "etcd-clients": ("etcd-sdk-python==0.0.7", "etcd-client-py==0.5.1"),
+    # etcd3 has stubs that a newer protobuf refuses, and its lock fails with a newer tenacity.
+    "etcd3": ("etcd3==0.12.0", "protobuf==3.20.3", "tenacity==6.3.1"),
+    "tooz": ("tooz==9.2.0", "etcd3gw==2.8.0"),
+}
 
 
-CHECKS = []
+def python_of(environment):
+    return tools.python_with(environment, *ENVIRONMENTS[environment])
 
 
-def check(**options):
-    return lambda function: CHECKS.append(Check(function, **options))
+@functools.cache
+def build_go_client():
+    tools.install("etcd")
+    subprocess.run([ROOT / "Clients/go/debian-go", "build", "-o", GO_CLIENT], cwd=HERE / "goclient", check=True)
+
+
+def seeds(count):
+    first = int(os.environ.get("LATCH_SEED") or 1)
+    return range(first, first + int(os.environ.get("LATCH_ETCD_SEEDS") or count))
+
+
+def check(short=False, latchd=False, secure=None, elections=0):
+    """Runs a test on both systems, without and with certificates. `latchd` and `secure` narrow that.
+
+    Without certificates, a `short` test is in the short form on latchd, and `long` on etcd. All else is `full`.
+    `elections` is the number of elections that the test causes. With None, it is never repeated.
+    """
+    servers = []
+    for system, tls in itertools.product(["latchd"] if latchd else ["latchd", "etcd"], (False, True)):
+        if secure in (None, tls):
+            form = pytest.mark.full if tls or not short else pytest.mark.long if system == "etcd" else ()
+            servers.append(pytest.param((system, tls), marks=form, id=f"on_{system}" + "_tls" * tls))
+
+    def decorate(test):
+        @functools.wraps(test)
+        def repeated(t):
+            without_elections([t.server], lambda: test(t), elections, t.start_over)
+
+        return pytest.mark.parametrize("server", servers, indirect=True)(test if elections is None else repeated)
+
+    return decorate
+
+
+def without_elections(servers, work, planned=0, start_over=lambda: None):
+    """Repeats work that has failed beside an election that it did not cause, as a stalled machine holds them."""
+    for _ in range(2):
+        before = sum(server.term() for server in servers)
+        try:
+            return work()
+        except Exception as error:
+            start_over()
+            if sum(server.term() for server in servers) <= before + planned:
+                raise
+            warnings.warn(f"repeated, because of an unplanned election: {error!r}", stacklevel=1)
+    return work()
 
 
 def equal(found, expected):
+    __tracebackhide__ = True
     assert found == expected, f"found {found!r}, expected {expected!r}"
 
 
@@ -123,11 +159,17 @@ class Program:
 
 
 class Trial(ExitStack):
-    """One check against one server. All its keys begin with `name`, and its clients end with it."""
+    """One test against one server. All its keys begin with `name`, and its clients end with it."""
 
     def __init__(self, server, name):
         super().__init__()
         self.server, self.name, self.key = server, name, name.encode()
+
+    def start_over(self):
+        self.close()
+        self.server.heal()
+        self.name = f"again-{self.name}"
+        self.key = self.name.encode()
 
     def client(self, node=1, **options):
         return self.enter_context(self.server.connect(node, **options))
@@ -148,8 +190,7 @@ class Trial(ExitStack):
             "--command-timeout", f"{PATIENCE}s", *files, *words)
 
     def go(self, mode, name, urls=None):
-        return self.start(
-            BUILD / "etcd/goclient", mode, name, ",".join(urls or self.server.urls()), self.server.certificate() or "")
+        return self.start(GO_CLIENT, mode, name, ",".join(urls or self.server.urls()), self.server.certificate() or "")
 
     def await_queue(self, client, name, length):
         """Waits until a lock has so many keys, and returns them."""

@@ -1,4 +1,4 @@
-"""`latchd --dev` and `latchd.testing`, under pytest. LATCHD_PROGRAM names the program."""
+"""`latchd --dev` and `latchd.testing`."""
 import contextlib
 import http.client
 import json
@@ -11,8 +11,6 @@ import sys
 import latchd
 import pytest
 from latchd.testing import Server
-
-LATCHD = os.environ["LATCHD_PROGRAM"]
 
 
 @pytest.fixture(scope="module")
@@ -68,10 +66,10 @@ def test_a_wrong_program_is_named():
 
 
 @pytest.mark.parametrize("blocks", [True, False])
-def test_the_node_leaves_no_file_and_ends_with_its_input(tmp_path, blocks):
+def test_the_node_leaves_no_file_and_ends_with_its_input(program, tmp_path, blocks):
     source, sink = os.pipe()
     os.set_blocking(source, blocks)
-    with subprocess.Popen([LATCHD, "--dev", "--free-ports", "--json", "--until-eof"], stdin=source,
+    with subprocess.Popen([program, "--dev", "--free-ports", "--json", "--until-eof"], stdin=source,
                           stdout=subprocess.PIPE, env=dict(os.environ, TMPDIR=str(tmp_path))) as node, open(sink, "wb") as pipe:
         os.close(source)
         told = json.loads(node.stdout.readline())
@@ -89,17 +87,17 @@ def call(server, method, **request):
         return json.load(link.getresponse())
 
 
-def test_the_first_lease_has_a_ticket_that_the_next_node_refuses():
-    with Server(LATCHD) as server:
+def test_the_first_lease_has_a_ticket_that_the_next_node_refuses(program):
+    with Server(program) as server:
         old = call(server, "GrantLease", ttlMs=600_000)["ticket"]
-    with Server(LATCHD) as server:
+    with Server(program) as server:
         new = call(server, "GrantLease", ttlMs=600_000)["ticket"]
         assert call(server, "RevokeLease", crashTicket=old)["code"] == "failed_precondition"
         assert call(server, "RevokeLease", crashTicket=new) == {}
 
 
-def test_a_port_in_use_is_named():
+def test_a_port_in_use_is_named(program):
     with socket.create_server(("127.0.0.1", 0)) as other:
-        done = subprocess.run([LATCHD, "--dev", "--free-ports", "--listen", f"127.0.0.1:{other.getsockname()[1]}"],
+        done = subprocess.run([program, "--dev", "--free-ports", "--listen", f"127.0.0.1:{other.getsockname()[1]}"],
                               capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 69 and "the address is in use" in done.stderr and not done.stdout

@@ -7,7 +7,10 @@ Each scenario gets a new cluster. `etcdctl`, Go's `concurrency` package and call
 stand in the same queues. The seed chooses the victim, the order of the clients, and whether they use TLS. It does not
 fix the timing, so a failure prints its whole story.
 """
+import multiprocessing
+import os
 import random
+import signal
 import time
 import traceback
 from collections.abc import Callable
@@ -15,10 +18,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import grpc
+import pytest
 from harness import NODES, Failure
-from scene import Scene
-from servers import SNAPSHOT_ENTRIES, Server
-from wire import PATIENCE, put, under
+
+from .scene import Scene
+from .servers import SNAPSHOT_ENTRIES, Server
+from .trial import build_go_client, seeds
+from .wire import PATIENCE, put, under
 
 
 @dataclass
@@ -31,13 +37,6 @@ class Scenario:
     # Of the victim. The seeds take them in turn.
     roles: tuple[str, ...] = ("leader", "follower")
     has_links: bool = False
-
-
-SCENARIOS = {}
-
-
-def scenario(**options):
-    return lambda function: SCENARIOS.setdefault(function.__name__, Scenario(function, **options))
 
 
 def at_once(count, work):
@@ -70,7 +69,6 @@ def strike(s, fault):
     s.add_latecomers()
 
 
-@scenario(roles=("follower", "leader"))
 def stopped(s):
     """a node is stopped, and then the others are restarted in turn"""
     make_history(s)
@@ -83,7 +81,6 @@ def stopped(s):
         s.server.resume(node)
 
 
-@scenario(excuses=("key_of_failed_call",))
 def killed(s):
     """a node is killed"""
     make_history(s)
@@ -92,7 +89,6 @@ def killed(s):
     s.server.resume(s.victim)
 
 
-@scenario(excuses=("key_of_failed_call",))
 def all_killed(s):
     """all nodes are killed"""
     make_history(s)
@@ -101,7 +97,6 @@ def all_killed(s):
     s.server.resume(*NODES)
 
 
-@scenario()
 def left_alone(s):
     """the two other nodes are dead for 12 s"""
     # Peers that start slowly are silent, as in a cut.
@@ -112,7 +107,6 @@ def left_alone(s):
     s.server.resume(*s.others)
 
 
-@scenario()
 def frozen(s):
     """a node stands still for longer than a TTL"""
     strike(s, s.server.freeze)
@@ -121,7 +115,6 @@ def frozen(s):
     s.server.thaw(s.victim)
 
 
-@scenario(has_links=True, roles=("follower", "leader"))
 def cut_off(s):
     """a node is cut off from its peers, but not from its clients"""
     make_history(s)
@@ -130,7 +123,6 @@ def cut_off(s):
     s.server.links.heal()
 
 
-@scenario(has_links=True)
 def deaf(s):
     """a node hears no peer, but they hear it"""
     strike(s, s.server.links.deafen)
@@ -138,7 +130,6 @@ def deaf(s):
     s.server.links.heal()
 
 
-@scenario(has_links=True, roles=("follower",))
 def delayed(s):
     """a node hears its peers 4 s late, while it passes on a holder's last renewal"""
     announce(s, "deafen", s.victim, patience=8)
@@ -155,7 +146,6 @@ def delayed(s):
         s.staller.note("misses", error.details())
 
 
-@scenario(excuses=("key_of_failed_call",), roles=("follower", "leader"))
 def replaced(s):
     """a node loses its disk, and joins again"""
     strike(s, s.server.kill)
@@ -163,7 +153,6 @@ def replaced(s):
     s.server.replace(s.victim)
 
 
-@scenario(excuses=("blind_watch", "fallen_fence"))
 def wiped(s):
     """all nodes lose their disks, and the cluster is set up anew"""
     s.note("-", "away")
@@ -176,15 +165,28 @@ def wiped(s):
     s.gate.set()
 
 
+SCENARIOS = [
+    Scenario(stopped, roles=("follower", "leader")),
+    Scenario(killed, excuses=("key_of_failed_call",)),
+    Scenario(all_killed, excuses=("key_of_failed_call",)),
+    Scenario(left_alone),
+    Scenario(frozen),
+    Scenario(cut_off, has_links=True, roles=("follower", "leader")),
+    Scenario(deaf, has_links=True),
+    Scenario(delayed, has_links=True, roles=("follower",)),
+    Scenario(replaced, excuses=("key_of_failed_call",), roles=("follower", "leader")),
+    Scenario(wiped, excuses=("blind_watch", "fallen_fence")),
+]
+
+
 class NotSetUp(Exception):
     """The machine was too slow to bring a scenario as far as its fault."""
 
 
-def play(system, options, one, seed):
+def play(system, programs, one, seed):
     """Returns the violations and the story. The seed decides the victim, the order of the clients, and TLS."""
     chance = random.Random(f"{one.run.__name__} {seed}")
-    secure = {"yes": True, "no": False, None: chance.random() < 0.5}[options.certificates]
-    server = Server(system, options.bin, secure, one.has_links)
+    server = Server(system, programs, secure=chance.random() < 0.5, has_links=one.has_links)
     if server.is_latchd:
         # The times of etcd.
         server.nodes.settings += "raft: {heartbeat: 100ms, election_timeout: 1000ms..2000ms}\n"
@@ -201,7 +203,7 @@ def play(system, options, one, seed):
             server.heal()
             assert not s.crashes, s.crashes[0]
         except Exception as error:
-            error.add_note(f"The story:\n{s.story()}")
+            error.add_note(f"The story:\n{s.story()}\n{server.last_lines()}")
             raise
         story = s.story()
         return story.violations(), story
@@ -216,21 +218,44 @@ def names(violations):
     return {rule.__name__ for rule, _ in violations}
 
 
-def run_scenario(system, options, one, seed):
-    """Returns the names of the broken rules."""
-    again = f"again: make etcd ETCD='{one.run.__name__} --seed {seed}'"
+def run_scenario(programs, system, one, story):
+    """Returns the names of the broken rules and a report, or None and an error."""
     # etcd gets several tries, so that an accident of its own fails no run. latchd meets the fault only once.
-    accidents = NotSetUp if system == "latchd" else Exception
     for _ in range(3):
         try:
-            violations, story = play(system, options, one, seed)
-        except accidents:
-            failure = traceback.format_exc()
-            continue
-        if system == "latchd":
-            worse = [pair for pair in violations if pair[0].__name__ not in one.excuses]
-            assert not worse, f"{', '.join(sorted(names(worse)))}; {again}\n\n{report(worse, story)}"
-        if system == "latchd" or names(violations).issuperset(one.excuses):
-            return names(violations)
-        failure = f"etcd does not need all of the excuses {one.excuses}\n\n{report(violations, story)}"
-    raise AssertionError(f"{again}\n{failure}")
+            violations, told = play(system, programs, one, story)
+        except Exception as error:  # noqa: BLE001
+            broken, text = None, traceback.format_exc()
+            if system == "latchd" and not isinstance(error, NotSetUp):
+                break
+        else:
+            broken, text = names(violations), report(violations, told)
+            if system == "latchd" or broken.issuperset(one.excuses):
+                break
+    return broken, text
+
+
+@pytest.fixture(scope="module")
+def runs(request, programs, etcd_programs):
+    """Starts all selected scenarios, which mostly wait. In one interpreter their threads would hold each other up."""
+    build_go_client()
+    tests = [item for item in request.session.items if item.path == request.path]
+    width = min(len(tests), 3 * len(os.sched_getaffinity(0)))
+    # The pool ends its processes with SIGTERM, and their servers must end too.
+    with multiprocessing.get_context("spawn").Pool(width, signal.signal, (signal.SIGTERM, signal.default_int_handler)) as pool:
+        yield {test: pool.apply_async(run_scenario, [programs], test.callspec.params) for test in tests}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("system", ["etcd", "latchd"], ids="on_{}".format)
+@pytest.mark.parametrize("one", SCENARIOS, ids=lambda one: one.run.__name__)
+@pytest.mark.parametrize("story", seeds(1))
+def test_queues_outlast(request, runs, system, one, story):
+    broken, text = runs[request.node].get()
+    text = f"LATCH_SEED={story}: {one.run.__doc__}\n{text}"
+    assert broken is not None, text
+    print(f"{system} breaks {', '.join(sorted(broken)) or 'no rule'}")
+    if system == "latchd":
+        assert broken <= set(one.excuses), text
+    else:
+        assert broken >= set(one.excuses), f"etcd does not need all of the excuses\n{text}"

@@ -13,8 +13,14 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 
 import grpc
+import pytest
 from harness import NODES
-from wire import put, rounded
+
+from .servers import Server
+from .trial import seeds, without_elections
+from .wire import put, rounded
+
+pytestmark = pytest.mark.parametrize("server", [("latchd", False)], ids=["on_latchd"], indirect=True)
 
 LEASES = (1, 0x1F, 77, -5, 2**62 + 3)
 # etcd sorts up to 12 keys stably, so ties have one order.
@@ -268,16 +274,32 @@ def difference(first, second, seed, flaw=None):
     with closing(transcript(second, seed, flaw)) as found:
         for step, (one, other) in enumerate(itertools.zip_longest(expected, found, fillvalue=("the end", None))):
             if one[1] != other[1]:
-                return (f"step {step} (repeat it: differential --seed {seed} --seeds 1)\n"
+                return (f"step {step} of LATCH_SEED={seed}\n"
                         f"{first.title}: {one[0]}\n  → {one[1]}\n{second.title}: {other[0]}\n  → {other[1]}")
     return None
 
 
-def compare(first, second, seed):
-    found = difference(first, second, seed)
-    assert not found, found
+@pytest.fixture(scope="module")
+def etcd(programs, etcd_programs):
+    with Server("etcd", programs, secure=False) as server:
+        yield server
 
 
-def notice(first, second, flaw):
-    """`second` gets the requests without one field. So it answers as a server that ignores that field."""
-    assert any(difference(first, second, seed, flaw) for seed in range(1, 6)), "five seeds show no difference"
+def by_form(values):
+    """The short form has the first value, and the long form the first two."""
+    forms = itertools.chain([(), pytest.mark.long], itertools.repeat(pytest.mark.full))
+    return [pytest.param(value, marks=form) for value, form in zip(values, forms)]
+
+
+@pytest.mark.parametrize("story", by_form(seeds(20)))
+def test_latchd_answers_as_etcd_does(etcd, server, story):
+    def compare():
+        found = difference(etcd, server, story)
+        assert not found, found
+
+    without_elections([etcd, server], compare)
+
+
+@pytest.mark.parametrize("flaw", by_form(FLAWS))
+def test_a_server_that_ignores_a_field_is_noticed(etcd, server, flaw):
+    assert any(difference(etcd, server, seed, flaw) for seed in range(1, 6)), "five seeds show no difference"

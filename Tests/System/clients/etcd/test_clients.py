@@ -3,14 +3,15 @@ import json
 import re
 import sys
 
-from harness import NODES
-from servers import HERE
-from trial import BUILD, check, equal, in_time, until
-from wire import PATIENCE, rounded
+from harness import NODES, ROOT
+
+from .servers import HERE
+from .trial import check, equal, in_time, python_of, until
+from .wire import PATIENCE, rounded
 
 
 @check(short=True)
-def etcdctl_lock(t):
+def test_etcdctl_lock(t):
     """waiters get the lock in their order, after Ctrl-C at once and after kill -9 by the TTL"""
     client = t.client()
 
@@ -42,7 +43,7 @@ def etcdctl_lock(t):
 
 
 @check(short=True)
-def etcdctl_command(t):
+def test_etcdctl_command(t):
     """the command of `etcdctl lock` gets its key, and a revision that grows"""
     words = "lock", "--ttl", 300, t.name, "printenv", "ETCD_LOCK_KEY", "ETCD_LOCK_REV"
     runs = [t.etcdctl(*words).finish() for _ in range(2)]
@@ -51,7 +52,7 @@ def etcdctl_command(t):
 
 
 @check(short=True)
-def etcdctl_elect(t):
+def test_etcdctl_elect(t):
     """a listener sees each leader of `etcdctl elect`"""
     client, listener = t.client(), t.etcdctl("elect", "--listen", t.name)
     first = t.etcdctl("elect", t.name, "one")
@@ -67,7 +68,7 @@ def etcdctl_elect(t):
 
 
 @check()
-def etcdctl_keys(t):
+def test_etcdctl_keys(t):
     """etcdctl grants, renews, lists and revokes a lease, and puts, gets, watches and deletes its keys"""
     lease = t.etcdctl("lease", "grant", "300").finish()[0].split()[1]
     put = json.loads(t.etcdctl("put", "--lease", lease, t.name, "value", "-w", "json").finish()[0])
@@ -86,7 +87,7 @@ def etcdctl_keys(t):
 
 
 @check(short=True)
-def etcdctl_cluster(t):
+def test_etcdctl_cluster(t):
     """etcdctl shows the members, their status and their health, also with --user"""
     members = json.loads(t.etcdctl("member", "list", "-w", "json").finish()[0])["members"]
     equal(sorted(url for member in members for url in member["clientURLs"]), sorted(t.server.urls()))
@@ -99,7 +100,7 @@ def etcdctl_cluster(t):
 
 
 @check(secure=True)
-def stranger(t):
+def test_stranger(t):
     """a client without a certificate gets no lock"""
     program = t.start(
         "etcdctl", "--endpoints", t.server.urls()[0], "--cacert", t.server.certificate() / "ca.crt",
@@ -108,9 +109,9 @@ def stranger(t):
 
 
 @check(short=True, latchd=True, secure=False)
-def readme(t):
+def test_readme(t):
     """the lines of Docs/Languages.md work, with the ports of this cluster"""
-    [lines] = re.findall(r"(?s)```sh\n(etcdctl --endpoints .*?)```", (HERE.parents[2] / "Docs/Languages.md").read_text())
+    [lines] = re.findall(r"(?s)```sh\n(etcdctl --endpoints .*?)```", (ROOT / "Docs/Languages.md").read_text())
     for node in NODES:
         lines = lines.replace(f"127.0.0.1:740{node}", t.server.address(node))
     limits = (f"ETCDCTL_{kind}_TIMEOUT={PATIENCE}s" for kind in ("DIAL", "COMMAND"))
@@ -119,7 +120,7 @@ def readme(t):
 
 
 @check()
-def go_mutex(t):
+def test_go_mutex(t):
     """four sessions of Go take turns without an error, never two at once, with growing revisions"""
     program = t.go("turns", t.name)
     program.tell(100)
@@ -129,13 +130,13 @@ def go_mutex(t):
 
 
 @check()
-def go_election(t):
+def test_go_election(t):
     """Go campaigns, proclaims, resigns and observes"""
     t.go("election", t.name).finish()
 
 
 @check()
-def go_gives_up(t):
+def test_go_gives_up(t):
     """a Go waiter whose time is over leaves the queue"""
     client = t.client()
     key = client.Lock(name=t.key, lease=client.grant()).key
@@ -144,13 +145,13 @@ def go_gives_up(t):
 
 
 @check()
-def vault(t):
+def test_vault(t):
     """the calls of Vault find the members, take the lock and name the leader"""
     t.go("vault", t.name).finish()
 
 
 def python(t, kind, node):
-    interpreter = BUILD / "python-etcd3/bin/python" if kind == "etcd3" else sys.executable
+    interpreter = sys.executable if kind == "aetcd" else python_of("etcd3" if kind == "etcd3" else "etcd-clients")
     return t.start(
         interpreter, HERE / "python_client.py", kind, t.name, t.server.client[node], t.server.certificate() or "")
 
@@ -170,19 +171,19 @@ def hand_over(t, *kinds):
 
 
 @check()
-def python_clients(t):
+def test_python_clients(t):
     """etcd3 and etcd-sdk-python pass a lock to each other"""
     hand_over(t, "etcd3", "pyetcd", "etcd3")
 
 
 @check(short=True, secure=False)
-def python_aetcd(t):
+def test_python_aetcd(t):
     """aetcd, which has no TLS, waits for a lock, renews and releases it"""
     hand_over(t, "aetcd", "aetcd")
 
 
 @check(secure=False)
-def rust(t):
+def test_rust(t):
     """the Rust client, with and without a lease of its own, stands in one queue with etcdctl"""
     client, first = t.client(), python(t, "rust-without-ttl", 1)
     equal(first.line(), "holding")

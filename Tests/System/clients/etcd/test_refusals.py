@@ -1,12 +1,12 @@
 """What is refused, with which code and text. Clients compare the texts of etcd whole."""
-from trial import check, equal, until
-from wire import created_at, delete, get, outcome, put, under
+from .trial import check, equal, until
+from .wire import created_at, delete, get, outcome, put, under
 
 INVALID = "INVALID_ARGUMENT"
 
 
 @check(short=True)
-def texts_of_etcd(t):
+def test_texts_of_etcd(t):
     """bad requests get the codes and texts of etcd, and change nothing"""
     client = t.client()
     key, lease, unknown = t.key, client.grant(), 404
@@ -44,7 +44,7 @@ def texts_of_etcd(t):
 
 
 @check(short=True, latchd=True)
-def no_store(t):
+def test_no_store(t):
     """a key without a lease is refused in the branch that is taken, with a sentence that etcdctl shows"""
     client, text = t.client(), "latchd: every key needs a lease; this is no key-value store"
     equal(outcome(client.Put, key=t.key), (INVALID, text))
@@ -57,7 +57,7 @@ def no_store(t):
 
 
 @check(short=True, latchd=True)
-def not_served(t):
+def test_not_served(t):
     """nested transactions, compaction and administration are UNIMPLEMENTED, with advice"""
     client = t.client()
     found = {method: outcome(getattr(client, method)) for method in (
@@ -70,7 +70,7 @@ def not_served(t):
 
 
 @check(short=True, latchd=True)
-def sizes(t):
+def test_sizes(t):
     """keys and values have at most 1,024 bytes, and a TTL at most 9,000,000,000 s"""
     client = t.client()
     lease, longest = client.LeaseGrant(TTL=9 * 10**9), t.key.ljust(1024, b"k")
@@ -89,7 +89,7 @@ def sizes(t):
 
 
 @check(latchd=True)
-def extreme_numbers(t):
+def test_extreme_numbers(t):
     """the largest and smallest numbers, and unknown values of enums, get an answer"""
     client = t.client()
     client.Put(key=t.key, lease=client.grant())
@@ -117,7 +117,7 @@ def is_limit(found, limit):
 
 
 @check(latchd=True, secure=False)
-def keys_of_a_lease(t):
+def test_keys_of_a_lease(t):
     """a lease has at most 1,024 keys, and a refused Txn writes none"""
     client = t.client()
     lease = client.grant()
@@ -133,8 +133,8 @@ def keys_of_a_lease(t):
     equal(client.Range(**under(t.key), count_only=True).count, 0)
 
 
-@check(latchd=True, secure=False, alone=True)
-def keys_of_a_latch(t):
+@check(latchd=True, secure=False, elections=None)
+def test_keys_of_a_latch(t):
     """a latch has at most 1,024 keys"""
     client, leases = t.client(), []
     for _ in range(8):
@@ -145,8 +145,8 @@ def keys_of_a_latch(t):
     equal(client.DeleteRange(**under(t.key)).deleted, 1024)
 
 
-@check(latchd=True, secure=False, alone=True)
-def large_ranges(t):
+@check(latchd=True, secure=False, elections=None)
+def test_large_ranges(t):
     """an answer has at most 3 MiB, pages get all of it, and one request deletes at most 10,000 keys"""
     client = t.client()
     leases = [client.grant() for _ in range(11)]

@@ -2,14 +2,15 @@
 import time
 
 from harness import NODES
-from trial import check, equal, until
-from wire import PATIENCE, get, outcome, put, rounded, under
+
+from .trial import check, equal, until
+from .wire import PATIENCE, get, outcome, put, rounded, under
 
 PUT, DELETE = 0, 1
 
 
 @check(short=True)
-def own_revision(t):
+def test_own_revision(t):
     """each of many parallel writes has its own revision in all its headers, and every node reads it at once"""
     clients = [t.client(node) for node in NODES]
     lease, keys = clients[0].grant(), [t.key + b"-%d" % number for number in range(90)]
@@ -28,7 +29,7 @@ def own_revision(t):
 
 
 @check(short=True)
-def expiry(t):
+def test_expiry(t):
     """a lease of 1 s gets 2 s, and all its keys then go in one revision; latchd waits a second longer"""
     client = t.client()
     watch = t.client(2).watch(**under(t.key))
@@ -51,7 +52,7 @@ def expiry(t):
 
 
 @check()
-def renewal(t):
+def test_renewal(t):
     """a renewed lease outlives one with twice its TTL"""
     client = t.client(2)
     kept, other = client.grant(3), client.grant(6)
@@ -68,7 +69,7 @@ def renewal(t):
 
 
 @check(short=True)
-def watch_stream(t):
+def test_watch_stream(t):
     """one stream answers creates in their order, refuses bad ones, and goes on after a half-close"""
     client = t.client()
     stream, lease = client.stream("Watch"), client.grant()
@@ -88,7 +89,7 @@ def watch_stream(t):
 
 
 @check(short=True)
-def watch_start(t):
+def test_watch_start(t):
     """a watch begins at its revision, even if that is still to come, and a key that went before gets no DELETE"""
     one, two = t.client(1), t.client(2)
     lease = one.grant()
@@ -103,7 +104,7 @@ def watch_start(t):
 
 
 @check()
-def progress(t):
+def test_progress(t):
     """a progress request gets an empty response; latchd sends it after all events up to its revision"""
     client = t.client()
     lease = client.grant()
@@ -120,7 +121,7 @@ def progress(t):
 
 
 @check(secure=False)
-def many_resets(t):
+def test_many_resets(t):
     """a connection lives on when it resets thousands of watch streams, as a busy Go mutex does"""
     client = t.client()
     lease = client.grant()
@@ -133,8 +134,8 @@ def many_resets(t):
     equal(rounded(renewals.send(ID=lease).next().TTL), 300)
 
 
-@check(alone=True)
-def read_at_revision(t):
+@check(elections=None)
+def test_read_at_revision(t):
     """a read at the revision of an earlier read works while no key has changed"""
     client = t.client()
     lease = client.grant()
@@ -159,8 +160,8 @@ def forget_history(t, client):
     client.LeaseRevoke(ID=lease)
 
 
-@check(alone=True)
-def old_start(t):
+@check(elections=None)
+def test_old_start(t):
     """a watch of a range from a forgotten revision is cancelled; latchd answers that of one key from its state"""
     client = t.client()
     lease = client.grant()
@@ -191,8 +192,8 @@ def old_start(t):
         equal([event.kv.value for event in filtered.events(len(puts))], puts)
 
 
-@check(latchd=True, alone=True, secure=False)
-def slow_reader(t):
+@check(latchd=True, elections=None, secure=False)
+def test_slow_reader(t):
     """a stream that nobody reads ends with an UNAVAILABLE after which Go resumes, and has no gap before"""
     client, reader = t.client(), t.client()
     lease, stream = client.grant(), reader.stream("Watch")

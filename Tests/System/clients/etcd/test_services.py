@@ -1,8 +1,8 @@
 """The Lock and Election services: what happens to a waiting call."""
 from functools import partial
 
-from trial import check, equal, holds_within, in_time, until
-from wire import PATIENCE, outcome
+from .trial import check, equal, holds_within, in_time, until
+from .wire import PATIENCE, outcome
 
 NO_LEASE = ("NOT_FOUND", "etcdserver: requested lease not found")
 
@@ -22,7 +22,7 @@ def is_queued(t, client, leases, is_over):
 
 
 @check(short=True)
-def without_lease(t):
+def test_without_lease(t):
     """a call without a lease gets one of 60 s"""
     client = t.client()
     key = client.Lock(name=t.key).key
@@ -33,7 +33,7 @@ def without_lease(t):
 
 
 @check(short=True)
-def cancelled_call(t):
+def test_cancelled_call(t):
     """a waiter that cancels its call, passes its deadline or closes its connection leaves the queue"""
     client, key = held(t)
 
@@ -67,7 +67,7 @@ def cancelled_call(t):
 
 
 @check(short=True)
-def repeated_call(t):
+def test_repeated_call(t):
     """a repeated call keeps its place; on latchd the end of the earlier call does not take its key"""
     client, key = held(t)
     lease = client.grant()
@@ -86,7 +86,7 @@ def repeated_call(t):
 
 
 @check(short=True, latchd=True)
-def waiter_without_lease(t):
+def test_waiter_without_lease(t):
     """a waiter whose lease expires or is revoked never wins (etcd 3.4 tells it that it has won)"""
     client, key = held(t)
     revoked = client.grant()
@@ -107,7 +107,7 @@ def waiter_without_lease(t):
 
 
 @check(latchd=True)
-def waiter_without_key(t):
+def test_waiter_without_key(t):
     """a waiter whose key is deleted does not win beside the next one"""
     client, key = held(t)
     dropped = client.begin("Lock", name=t.key, lease=client.grant())
@@ -121,7 +121,7 @@ def waiter_without_key(t):
 
 
 @check()
-def middle_leaves(t):
+def test_middle_leaves(t):
     """a waiter goes on waiting when the one before it leaves"""
     client, key = held(t)
     middle = client.begin("Lock", name=t.key, lease=client.grant())
@@ -135,7 +135,7 @@ def middle_leaves(t):
 
 
 @check()
-def nested_names(t):
+def test_nested_names(t):
     """a lock on `a` waits for a holder of `a/b`, and not for one of `ab`"""
     client = t.client()
     client.Lock(name=t.key + b"b", lease=client.grant())
@@ -148,7 +148,7 @@ def nested_names(t):
 
 
 @check()
-def observe(t):
+def test_observe(t):
     """Observe sends the leader at once, then each new value and leader, also after a time without one"""
     client = t.client()
     leases = client.grant(), client.grant()

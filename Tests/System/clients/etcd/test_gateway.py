@@ -5,9 +5,11 @@ import json
 import re
 import ssl
 
-from servers import HERE
-from trial import BUILD, check, equal
-from wire import PATIENCE, rounded
+from harness import ROOT
+
+from .servers import HERE
+from .trial import check, equal, python_of
+from .wire import PATIENCE, rounded
 
 
 def text(data):
@@ -53,9 +55,9 @@ def curl(t, path, body, *options):
 
 
 @check(short=True, secure=False)
-def gateway_manual(t):
+def test_gateway_manual(t):
     """the commands of Docs/Etcd.md lock, fence, renew and unlock with curl"""
-    [lines] = re.findall(r"(?s)```sh\n(set -euo pipefail\napi=.*?)```", (HERE.parents[2] / "Docs/Etcd.md").read_text())
+    [lines] = re.findall(r"(?s)```sh\n(set -euo pipefail\napi=.*?)```", (ROOT / "Docs/Etcd.md").read_text())
     lines = lines.replace("127.0.0.1:7401", t.server.address(1)).replace("nightly-report", t.name)
     client = t.client()
     first = client.Lock(name=t.key, lease=client.grant()).key
@@ -69,7 +71,7 @@ def gateway_manual(t):
 
 
 @check(short=True)
-def gateway_forms(t):
+def test_gateway_forms(t):
     """one connection takes each spelling of JSON, and answers have etcd's"""
     plain, lease, key = Plain(t), 2**62 + 2**53 + 1, t.key + b"/\xfb\xff\xfe\xfb\xff"
     assert re.fullmatch(r"3\.\d+\.\d+", plain.ask("/version", None)["etcdserver"])
@@ -100,7 +102,7 @@ def gateway_forms(t):
 
 
 @check()
-def gateway_errors(t):
+def test_gateway_errors(t):
     """errors have etcd's codes, texts and HTTP statuses"""
     plain, name = Plain(t), text(t.key)
     for path, body, status, code, message in (
@@ -122,7 +124,7 @@ def gateway_errors(t):
 
 
 @check()
-def gateway_streams(t):
+def test_gateway_streams(t):
     """a watch and an observer see an election, and a closed connection removes a waiter's key"""
     plain, client, name = Plain(t), t.client(), text(t.key)
     watch = Plain(t).stream("watch", {"create_request": {"key": name, "range_end": text(t.key + b"0")}})
@@ -144,7 +146,7 @@ def gateway_streams(t):
 
 
 @check()
-def gateway_curl(t):
+def test_gateway_curl(t):
     """curl waits for a lock and renews it in each version of HTTP"""
     client = t.client()
     for options in (["--http1.0", "--no-alpn"], ["--http1.1", "-H", "Expect: 100-continue"], ["--http2"],
@@ -163,7 +165,7 @@ def gateway_curl(t):
 
 
 @check(latchd=True, secure=True)
-def gateway_rights(t):
+def test_gateway_rights(t):
     """the certificate of the connection decides, and a web page is refused even with one"""
     body, stranger = {"key": text(t.key)}, Plain(t, who=None)
     equal(stranger.ask("/health", None)["health"], "true")
@@ -176,7 +178,7 @@ def gateway_rights(t):
 
 def hand_over(t, kind):
     def start(node):
-        return t.start(BUILD / "python-tooz/bin/python", HERE / "gateway_client.py", kind, t.name,
+        return t.start(python_of("tooz"), HERE / "gateway_client.py", kind, t.name,
                        t.server.client[node], t.server.certificate() or "")
 
     holder = start(1)
@@ -189,12 +191,12 @@ def hand_over(t, kind):
 
 
 @check()
-def tooz_lock(t):
+def test_tooz_lock(t):
     """OpenStack's tooz waits for a lock, renews and releases it"""
     hand_over(t, "tooz")
 
 
 @check()
-def etcd3gw_lock(t):
+def test_etcd3gw_lock(t):
     """etcd3gw watches a lock, takes it, renews and releases it"""
     hand_over(t, "etcd3gw")

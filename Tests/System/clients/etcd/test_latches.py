@@ -5,10 +5,11 @@ import subprocess
 from urllib.parse import urlencode
 
 from harness import NODES
-from servers import NAMESPACE
-from shapes import node_election
-from trial import check, equal, until
-from wire import PATIENCE, outcome, under
+
+from .servers import NAMESPACE
+from .test_shapes import node_election
+from .trial import check, equal, until
+from .wire import PATIENCE, outcome, under
 
 
 def latchctl(t, verb, *words, code=0):
@@ -20,7 +21,7 @@ def shown(t, verb, *words):
 
 
 @check(short=True, latchd=True)
-def shown_by_latchctl(t):
+def test_shown_by_latchctl(t):
     """get, list, queue, why and history show the holder, the waiters, the create revision and the ledger"""
     client = t.client()
     leases = client.grant(), client.grant()
@@ -45,7 +46,7 @@ def shown_by_latchctl(t):
 
 
 @check(latchd=True)
-def names_of_latches(t):
+def test_names_of_latches(t):
     """a lease id in decimal or below zero queues too, any other key is a latch, and bytes are escaped"""
     client = t.client()
     lease, negative = client.grant(), client.LeaseGrant(ID=-77, TTL=300).ID
@@ -59,7 +60,7 @@ def names_of_latches(t):
 
 
 @check(latchd=True)
-def own_namespace(t):
+def test_own_namespace(t):
     """latchd's own clients neither join nor hand over these latches, and their latch of the same name is another"""
     client = t.client()
     key = client.Lock(name=t.key, lease=client.grant()).key
@@ -73,7 +74,7 @@ def own_namespace(t):
 
 
 @check(latchd=True)
-def eviction(t):
+def test_eviction(t):
     """evict and delete revoke the lease, so the holder notices, and its other locks end too"""
     client, holder = t.client(), t.etcdctl("lock", "--ttl", "6", t.name)
     key, lease = holder.line(), client.grant()
@@ -91,8 +92,8 @@ def eviction(t):
     client.Lock(name=t.key, lease=client.grant())
 
 
-@check(latchd=True, alone=True)
-def page_and_metrics(t):
+@check(latchd=True, elections=None)
+def test_page_and_metrics(t):
     """the page's data has the latch, and the metrics count keys, watches and calls"""
     server, client = t.server, t.client()
     key = client.Lock(name=t.key, lease=client.grant()).key.decode()
@@ -113,8 +114,8 @@ def page_and_metrics(t):
     until("no watch", lambda: all(server.metric(node, "latchd_etcd_watches") == 0 for node in NODES))
 
 
-@check(short=True, latchd=True, alone=True)
-def one_state(t):
+@check(short=True, latchd=True, elections=None)
+def test_one_state(t):
     """after all these checks the nodes have one digest"""
     def digests():
         nodes = json.loads(t.server.ask("status", "--json"))["nodes"]
@@ -123,8 +124,8 @@ def one_state(t):
     equal(len(until("three nodes at one index", digests)), 1)
 
 
-@check(latchd=True, alone=True)
-def restore(t):
+@check(latchd=True, elections=None)
+def test_restore(t):
     """a restore ends all leases, wakes all waiters and keeps the ledger; revisions grow, and fit into a double"""
     server, client = t.server, t.client()
     backup, saved, lost = f"{server.folder}/copy.latch", client.grant(), client.grant()

@@ -1,9 +1,10 @@
-"""The calls of clients that cannot be installed here, as their sources send them. clients.py has those of Vault."""
+"""The calls of clients that cannot be installed here, as their sources send them. test_clients.py has those of Vault."""
 import re
 
 from harness import NODES
-from trial import check, equal
-from wire import (
+
+from .trial import check, equal
+from .wire import (
     HAS_LEADER,
     PATIENCE,
     Client,
@@ -26,7 +27,7 @@ def before(prefix, revision):
 
 
 @check(short=True)
-def newer_go(t):
+def test_newer_go(t):
     """Go 3.5 and 3.6: TryLock, a second Lock of the holder, and the look at the own key after a wait"""
     one, two, three = (t.client(node, metadata=(("client-api-version", "3.6"),)) for node in NODES)
     prefix = t.key + b"/"
@@ -59,7 +60,7 @@ def newer_go(t):
 
 
 @check(short=True)
-def newer_etcdctl(t):
+def test_newer_etcdctl(t):
     """the status and the members have all that newer clients rely on"""
     statuses = [t.client(node).Status() for node in NODES]
     members = t.client().MemberList(linearizable=True).members
@@ -76,7 +77,7 @@ def newer_etcdctl(t):
 
 
 @check(short=True, secure=False)
-def odd_authority(t):
+def test_odd_authority(t):
     """Go 3.4 sends a URL as the `:authority`, and Go 3.5.0 its list of endpoints"""
     address = t.server.address(1)
     for authority in (f"http://{address}", f"#initially=[{address};{t.server.address(2)}]"):
@@ -85,7 +86,7 @@ def odd_authority(t):
 
 
 @check(short=True)
-def jetcd(t):
+def test_jetcd(t):
     """jetcd: the Lock and Election services with `hasleader`, and a renewal that sends two messages"""
     one, two = (t.client(node, metadata=HAS_LEADER) for node in (1, 2))
     leases = one.grant(), two.grant()
@@ -142,7 +143,7 @@ def node_election(t):
 
 
 @check(short=True)
-def node(t):
+def test_node(t):
     """Node's etcd3: an election, and a lock that is left by revoking its lease"""
     node_election(t)
     client = t.client()
@@ -158,7 +159,7 @@ def node(t):
 
 
 @check()
-def dotnet(t):
+def test_dotnet(t):
     """dotnet-etcd: watch ids of the client, previous values, and several leases on a stream that it half-closes"""
     client = t.client()
     leases = [client.grant(ttl) for ttl in (100, 200)]
@@ -176,7 +177,7 @@ def dotnet(t):
 
 
 @check(short=True)
-def kube_vip(t):
+def test_kube_vip(t):
     """kube-vip: a negative lease id of the client's choice, which is free again after its end"""
     client, lease = t.client(), -0x7123456789ABCDEF
     key = t.key + b"/-7123456789abcdef"
@@ -191,7 +192,7 @@ def kube_vip(t):
 
 
 @check(short=True)
-def shedlock(t):
+def test_shedlock(t):
     """ShedLock: a key that moves to another lease outlives the first one"""
     client = t.client()
     first, second = client.grant(), client.grant()
@@ -210,7 +211,7 @@ def shedlock(t):
 
 
 @check(short=True)
-def spring_integration(t):
+def test_spring_integration(t):
     """Spring Integration: a deposed leader's heartbeat, which puts without a lease, hears that its compare fails"""
     client = t.client()
     client.Put(key=t.key, lease=client.grant(), value=b"successor")

@@ -1,7 +1,7 @@
 """Rights on latchd. They go by the bytes of keys, and a lease belongs to the client that got it."""
-from servers import NAMESPACE
-from trial import check, equal, until
-from wire import PATIENCE, created_at, delete, get, outcome, put, under
+from .servers import NAMESPACE
+from .trial import check, equal, until
+from .wire import PATIENCE, created_at, delete, get, outcome, put, under
 
 DENIED, OK = ("PERMISSION_DENIED", "etcdserver: permission denied"), ("OK", "")
 NO_LEASE = ("NOT_FOUND", "etcdserver: requested lease not found")
@@ -16,7 +16,7 @@ def newcomer(t, who, *rules):
 
 
 @check(latchd=True, secure=True)
-def own_names(t):
+def test_own_names(t):
     """a rule for a name lets etcdctl lock and elect under it, and nowhere else"""
     client = newcomer(t, "team", ("hold", t.name))
     equal(t.etcdctl("lock", t.name, "echo", "held", who="team").finish(), ["held"])
@@ -40,7 +40,7 @@ def own_names(t):
 
 
 @check(latchd=True, secure=True)
-def partial_range(t):
+def test_partial_range(t):
     """a range that the rules cover only in part is refused, never filtered"""
     client = newcomer(t, "partial", ("hold", t.name), ("hold", t.name + "-all*"))
     own = client.Lock(name=t.key, lease=client.grant()).key
@@ -59,7 +59,7 @@ def partial_range(t):
 
 
 @check(latchd=True, secure=True)
-def foreign_keys(t):
+def test_foreign_keys(t):
     """`observe` only reads, `hold` queues but leaves others' keys and leases alone, and `operate` deletes them"""
     owner = t.client()
     reader, rival, operator = (newcomer(t, right, (right, t.name)) for right in ("observe", "hold", "operate"))
@@ -85,7 +85,7 @@ def foreign_keys(t):
 
 
 @check(latchd=True, secure=True)
-def no_rule(t):
+def test_no_rule(t):
     """a client without a rule sees the members and a healthy node, but gets no lease"""
     client = newcomer(t, "nobody")
     equal((outcome(client.LeaseGrant, TTL=60), len(client.MemberList().members)), (DENIED, 3))
@@ -93,7 +93,7 @@ def no_rule(t):
 
 
 @check(latchd=True, secure=True)
-def withdrawal(t):
+def test_withdrawal(t):
     """a withdrawn right ends watches at once; the holder learns of it, and its lock passes on by the TTL"""
     client, other = newcomer(t, "leaving", ("hold", t.name)), t.client()
     holder = t.etcdctl("lock", "--ttl", "4", t.name, who="leaving")

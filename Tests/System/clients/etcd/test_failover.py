@@ -1,13 +1,14 @@
-"""The answers to calls in flight while nodes are killed, stopped and started. faults.py follows whole queues."""
+"""The answers to calls in flight while nodes are killed, stopped and started. test_faults.py follows whole queues."""
 from harness import NODES
-from trial import check, equal
-from wire import HAS_LEADER, PATIENCE, outcome, put, rounded
+
+from .trial import check, equal
+from .wire import HAS_LEADER, PATIENCE, outcome, put, rounded
 
 NO_LEADER = ("UNAVAILABLE", "etcdserver: no leader")
 
 
-@check(alone=True)
-def busy_turns(t):
+@check(elections=None)
+def test_busy_turns(t):
     """Go's sessions take turns without a pause, through kill -9 of the Raft leader and a rolling restart"""
     server, turns = t.server, t.go("turns", t.name)
 
@@ -23,8 +24,8 @@ def busy_turns(t):
     turns.finish()
 
 
-@check(short=True, latchd=True, alone=True, elections=1)
-def short_election(t):
+@check(short=True, latchd=True, elections=1)
+def test_short_election(t):
     """a follower hides the death of the leader: no call fails or counts twice, and no stream ends"""
     server, leader = t.server, t.server.await_leader()
     client = t.client(server.follower(), metadata=HAS_LEADER)
@@ -46,8 +47,8 @@ def short_election(t):
     waiting.result(PATIENCE)
 
 
-@check(alone=True)
-def stopping_node(t):
+@check(elections=None)
+def test_stopping_node(t):
     """a node that stops ends its streams with an UNAVAILABLE after which clients go on elsewhere"""
     node = t.server.follower()
     client, other = t.client(node), t.client(t.server.await_leader())
@@ -70,8 +71,8 @@ def stopping_node(t):
             assert code in ("UNAVAILABLE", "INTERNAL"), text
 
 
-@check(alone=True)
-def no_quorum(t):
+@check(elections=None)
+def test_no_quorum(t):
     """without a quorum, calls with `hasleader` are refused, other watches stay, and no lease is declared lost"""
     server, node = t.server, t.server.follower()
     plain, strict = t.client(node), t.client(node, metadata=HAS_LEADER)

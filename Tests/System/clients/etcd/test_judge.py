@@ -1,5 +1,7 @@
 """Stories for the judge: bad ones for each rule, and the nearest good ones."""
-from judge import Record, Story
+import pytest
+
+from .judge import Record, Story
 
 QUEUE = "1 q:a joins A; 1 q:a renewed 20; 2 q:a holds 5; 3 q:b joins B; 3 q:b renewed 20; 4 q found A=5 B=6"
 PASSED = f"{QUEUE}; 5 q:a leaves; 6 q:b holds 7; 7 q found B=6"
@@ -54,9 +56,7 @@ SAMPLES = [
 ]
 
 
-def judge_samples():
-    for text, expected in SAMPLES:
-        records = [Record(float(time), who, word, tuple(rest))
-                   for time, who, word, *rest in map(str.split, text.split(";"))]
-        found = [rule.__name__ for rule, _ in Story(records).violations()]
-        assert found == expected, f"found {found}, expected {expected}: {text}"
+@pytest.mark.parametrize(("text", "broken"), SAMPLES, ids=["-".join(broken) or "good" for _, broken in SAMPLES])
+def test_the_judge_tells_bad_stories_from_good_ones(text, broken):
+    records = [Record(float(time), who, word, tuple(rest)) for time, who, word, *rest in map(str.split, text.split(";"))]
+    assert [rule.__name__ for rule, _ in Story(records).violations()] == broken, text
