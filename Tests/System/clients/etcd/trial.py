@@ -19,7 +19,8 @@ from .wire import PATIENCE
 
 GO_CLIENT = ROOT / ".build/etcd/goclient"
 ENVIRONMENTS = {
-    "etcd-clients": ("etcd-sdk-python==0.0.7", "etcd-client-py==0.5.1"),
+    # etcd-sdk-python does not ask for the protobuf that it needs. aetcd brings it.
+    "etcd-clients": ("aetcd==1.0.0", "etcd-sdk-python==0.0.7", "etcd-client-py==0.5.1"),
     # etcd3 has stubs that a newer protobuf refuses, and its lock fails with a newer tenacity.
     "etcd3": ("etcd3==0.12.0", "protobuf==3.20.3", "tenacity==6.3.1"),
     "tooz": ("tooz==9.2.0", "etcd3gw==2.8.0"),
