@@ -30,6 +30,30 @@ struct NodeLinkTests {
         #expect(questions.withLock { $0 } == 4)
     }
 
+    @Test("a thread that has not read its sockets begins only a few, and later all that still wait")
+    func lateThread() async throws {
+        try await ScriptedNode.with { _, client in
+            var settings = NodeTransport.Settings()
+            (settings.thread, settings.connectTimeout) = (Self.thread, long)
+            let loop = Self.thread.loop
+            let hasRun = Atomic(false)
+            let end = loop.makePromise(of: Void.self)
+            let hasWaited = end.futureResult.map { hasRun.load(ordering: .relaxed) }
+            let links = try await loop.submit { [settings] in
+                let all = (0..<20).map { _ in NodeLink.connect(to: client.endpoints[0], settings) }
+                for attempt in all[8..<12] { attempt.giveUp() }
+                Self.thread.connects.add(end)
+                // This task runs before the thread reads a socket, so it overtakes that turn.
+                loop.execute { hasRun.store(true, ordering: .relaxed) }
+                return (all[..<8] + all[12...]).map(\.link)
+            }.get()
+            #expect(try await hasWaited.get())
+            for link in links { try await link.get().close() }
+        }
+    }
+
+    private static let thread = LibraryThread()
+
     @Test("it begins at the working address of a name, and a spare one takes each in turn")
     func order() throws {
         let all = try ["127.0.0.1", "::1", "127.0.0.3"].map {

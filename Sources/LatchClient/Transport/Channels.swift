@@ -73,8 +73,8 @@ final class Channels: Sendable {
             settings.roundTrip = { [weak self] in self?.roundTrip ?? .zero }
             switch lane {
             case .calls: break
-            case .renewals: settings.loops = LibraryThread.renewals.loop
-            case .releases: settings.loops = LibraryThread.releases.loop
+            case .renewals: settings.thread = .renewals
+            case .releases: settings.thread = .releases
             }
             let transport = NodeTransport(endpoint: endpoint, settings: settings)
             let client = GRPCClient(

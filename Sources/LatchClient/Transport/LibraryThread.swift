@@ -1,6 +1,7 @@
 import Dispatch
 import NIOCore
 import NIOPosix
+import Synchronization
 
 /// A thread of the library, with its tasks, timers and connections. The program can fill or block
 /// Swift's cooperative pool and NIO's shared threads, but none of its code runs here.
@@ -11,10 +12,11 @@ final class LibraryThread: TaskExecutor {
     static let releases: LibraryThread = LibraryThread()
 
     let loop: any EventLoop
+    let connects: ConnectQueue = ConnectQueue()
     private let group: MultiThreadedEventLoopGroup
 
-    private init() {
-        group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    init() {
+        group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: connects)
         loop = group.next()
     }
 
@@ -29,6 +31,45 @@ final class LibraryThread: TaskExecutor {
         _ body: @escaping @Sendable () async -> Value
     ) -> Task<Value, Never> {
         Task(executorPreference: self, operation: body)
+    }
+}
+
+/// Lets a thread begin only a few connections before it reads its sockets again. NIO reads them
+/// only when no task is left. A thread that is short of CPU would otherwise never see its answers,
+/// and would open more and more connections to get them.
+final class ConnectQueue: NIOEventLoopMetricsDelegate {
+    static let width: Int = 4
+
+    private struct State {
+        var begun: Int = 0
+        var waiting: CircularBuffer<EventLoopPromise<Void>> = []
+    }
+
+    private let state: Mutex<State> = Mutex(State())
+    private let waker: DispatchQueue = DispatchQueue(label: "latchd.connects")
+
+    /// Lets `turn` succeed when a connection may begin. One that has failed meanwhile takes no room.
+    func add(_ turn: EventLoopPromise<Void>) {
+        turn.futureResult.eventLoop.execute {
+            turn.futureResult.whenSuccess { self.state.withLock { $0.begun += 1 } }
+            self.state.withLock { $0.waiting.append(turn) }
+            self.serve()
+        }
+    }
+
+    private func serve() {
+        while let turn = state.withLock({ $0.begun < Self.width ? $0.waiting.popFirst() : nil }) {
+            turn.succeed()
+        }
+    }
+
+    /// The thread turns to its sockets now. Only a task from another thread wakes it there.
+    func processedTick(info: NIOEventLoopTickInfo) {
+        let loop: (any EventLoop)? = state.withLock { state in
+            state.begun = 0
+            return state.waiting.first?.futureResult.eventLoop
+        }
+        if let loop { waker.async { loop.execute(self.serve) } }
     }
 }
 

@@ -86,9 +86,24 @@ final class NodeLink: Sendable {
         to endpoint: Endpoint, _ settings: NodeTransport.Settings, isSpare: Bool = false
     ) -> Attempt {
         let limit: Duration = max(settings.connectTimeout, settings.roundTrip() * 4)
-        let timeout = TimeAmount.milliseconds(milliseconds(limit))
         let loop = settings.loops.next()
         let made = loop.makePromise(of: NodeLink.self)
+        let turn: EventLoopPromise<Void> = loop.makePromise()
+        made.futureResult.cascadeFailure(to: turn)
+        turn.futureResult.whenSuccess {
+            dial(endpoint, settings, isSpare: isSpare, within: limit, made)
+        }
+        if let thread = settings.thread { thread.connects.add(turn) } else { turn.succeed() }
+        return Attempt(
+            link: made.futureResult.flatMapErrorThrowing { throw NotConnected($0) }, limit: limit,
+            made: made)
+    }
+
+    private static func dial(
+        _ endpoint: Endpoint, _ settings: NodeTransport.Settings, isSpare: Bool,
+        within limit: Duration, _ made: EventLoopPromise<NodeLink>
+    ) {
+        let loop: any EventLoop = made.futureResult.eventLoop
         let resolver: RememberingResolver = RememberingResolver(
             resolver: NameResolver(on: loop, names: settings.names), known: settings.addresses,
             endpoint: endpoint, loop: loop, isSpare: isSpare)
@@ -97,7 +112,7 @@ final class NodeLink: Sendable {
         credentials
             .flatMap { credentials in
                 let bootstrap: ClientBootstrap = ClientBootstrap(group: loop)
-                    .connectTimeout(timeout)
+                    .connectTimeout(.milliseconds(milliseconds(limit)))
                     .channelOption(.tcpOption(.tcp_nodelay), value: 1)
                     .channelInitializer { channel in
                         channel.eventLoop.makeCompletedFuture {
@@ -108,24 +123,20 @@ final class NodeLink: Sendable {
                 return resolver.connect(bootstrap)
             }
             .whenFailure { made.fail(NotConnected($0)) }
-        // A paused process accepts connections but sends nothing.
-        let deadline = loop.scheduleTask(in: timeout) {
-            made.fail(ChannelError.connectTimeout(timeout))
-        }
-        made.futureResult.whenComplete { _ in deadline.cancel() }
-        if limit > settings.connectTimeout {
-            // The longer limit lasts only while the renewals are slow.
-            let (began, period) = (ContinuousClock.now, TimeAmount(settings.connectTimeout))
-            let review = loop.scheduleRepeatedTask(initialDelay: period, delay: period) { _ in
-                let age: Duration = .now - began
-                guard age > settings.roundTrip() * 4 else { return }
-                made.fail(ChannelError.connectTimeout(TimeAmount(age)))
+        // A paused process accepts connections but sends nothing. The time counts in steps, so the
+        // lateness of this thread is not held against the node.
+        let step: Duration = settings.connectTimeout / 8
+        let waited: NIOLoopBoundBox<Duration> = NIOLoopBoundBox(.zero, eventLoop: loop)
+        let pause: TimeAmount = TimeAmount(step)
+        let timer: RepeatedTask = loop.scheduleRepeatedTask(initialDelay: pause, delay: pause) {
+            _ in
+            waited.value += step
+            // A longer limit lasts only while the renewals are slow.
+            if waited.value >= step * 8, waited.value >= min(limit, settings.roundTrip() * 4) {
+                made.fail(ChannelError.connectTimeout(TimeAmount(waited.value)))
             }
-            made.futureResult.whenComplete { _ in review.cancel() }
         }
-        return Attempt(
-            link: made.futureResult.flatMapErrorThrowing { throw NotConnected($0) }, limit: limit,
-            made: made)
+        made.futureResult.whenComplete { _ in timer.cancel() }
     }
 
     private static func configure(

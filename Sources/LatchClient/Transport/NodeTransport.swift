@@ -23,8 +23,9 @@ package final class NodeTransport: ClientTransport {
         package var names = HostNames.system
         /// Nil: plaintext.
         package var certificate: OwnCertificate?
-        /// The threads of the connections.
-        var loops: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
+        /// The thread of the connections. Nil: NIO's shared threads.
+        var thread: LibraryThread?
+        var loops: any EventLoopGroup { thread?.loop ?? MultiThreadedEventLoopGroup.singleton }
         var addresses: KnownAddresses = KnownAddresses()
         /// An attempt has the time of four round trips, if that is more than `connectTimeout`.
         var roundTrip: @Sendable () -> Duration = { .zero }
