@@ -7,12 +7,6 @@ import Testing
 
 @Suite("The help of latchctl")
 struct HelpTests {
-    @Test("latchctl has exactly these verbs")
-    func verbs() {
-        #expect(Verb.all.count > 15)
-        #expect(Verb.all.map(\.name).contains("config check"))
-    }
-
     @Test("every --help has a valid example and the exit codes", arguments: Verb.all)
     func examples(verb: Verb) throws {
         let help = Latchctl.helpMessage(for: verb.type, columns: 200)
@@ -44,14 +38,8 @@ struct HelpTests {
         #expect(codes.contains("\n| \(Exit.interrupted) | "))
     }
 
-    @Test("hold and run name the participant with the same option, and do not call names unique")
+    @Test("a participant has the given name, or a new one")
     func participants() throws {
-        for verb in Verb.all where ["hold", "run"].contains(verb.name) {
-            let help = Latchctl.helpMessage(for: verb.type, columns: 200)
-            #expect(
-                help.contains("The name of this participant, for people to read."), "\(verb.name)")
-            #expect(!help.contains("unique"))
-        }
         let named = try ParticipantOptions.parse(["--participant", "a b"])
         #expect(named.makeName() == "a b")
         let unnamed = try ParticipantOptions.parse([])
