@@ -20,7 +20,7 @@ SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
 RELEASED ?=
-RELEASES := f88f290 25dce99e 8e0d2f68 8c1ef503
+RELEASES := f88f290 25dce99e 8e0d2f68 8c1ef503 fdc18cf7
 FROM ?= $(if $(RELEASED),$(lastword $(RELEASES)),$(RELEASES))
 ETCD ?=
 LAN ?=
@@ -103,39 +103,39 @@ chaos: release ## Real nodes and clients, real faults, checked histories, for MI
 	@.ci/build -c release --product latchchaos
 	@.ci/build -c release --product latchworker
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
-	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
-	Tests/Tools/Holders/run --bin .build/release --scenes guard
+	Tests/System/faults/holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
+	Tests/System/faults/holders/run --bin .build/release --scenes guard
 
 lan: release ## Holders on a LAN whose machines fail, and the runbooks; LAN='--parts runbooks' selects
 	@.ci/build -c release --product latchworker
-	Tests/Tools/Lan/run --bin .build/release $(LAN)
+	Tests/System/faults/lan/run --bin .build/release $(LAN)
 
 upgrade: release ## From each release to this tree and back, and its programs on today's libraries; FROM=25dce99e selects
 	@.ci/setup upgrade
 	@set -e; for commit in $(FROM); do \
 		echo "== from $$commit"; \
 		$(if $(RELEASED),,.ci/build-released $$commit release;) \
-		Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/release) --new .build/release $$commit; \
+		Tests/System/release/upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/release) --new .build/release $$commit; \
 	done
-	Tests/Tools/Upgrade/old_programs.py --bin .build/release $(FROM)
-	$(if $(filter $(lastword $(RELEASES)),$(FROM)),Tests/Tools/Upgrade/old_scenarios.py --bin .build/release $(lastword $(RELEASES)))
+	Tests/System/release/upgrade/old_programs.py --bin .build/release $(FROM)
+	$(if $(filter $(lastword $(RELEASES)),$(FROM)),Tests/System/release/upgrade/old_scenarios.py --bin .build/release $(lastword $(RELEASES)))
 
 clients: build ## The libraries for Swift, Go, Python and Java in every scenario, with real nodes
-	Tests/Tools/Clients/run .build/debug
-	LATCH_LONG=1 Tests/Tools/Clients/java/test .build/debug
-	Tests/Tools/Testing/run .build/debug
+	Tests/System/clients/run .build/debug
+	LATCH_LONG=1 Tests/System/clients/java/test .build/debug
+	Tests/System/clients/testing/run .build/debug
 
 JDKS ?= 21 25
 jdks: build ## The Java library's tests on Java 21 and 25 from conda-forge
 	@.ci/setup jdks $(JDKS)
 	set -e; for version in $(JDKS); do \
-		LATCH_LONG= Tests/Tools/Clients/java/test .build/debug "-Djvm=$(CURDIR)/.build-jdks/$$version/bin/java"; \
+		LATCH_LONG= Tests/System/clients/java/test .build/debug "-Djvm=$(CURDIR)/.build-jdks/$$version/bin/java"; \
 	done
 
 etcd: setup ## etcd's real clients against etcd and latchd; ETCD='failover --system latchd' selects
 	@.ci/build --product latchd
 	@.ci/build --product latchctl
-	Tests/Tools/Etcd/run --bin .build/debug $(ETCD)
+	Tests/System/clients/etcd/run --bin .build/debug $(ETCD)
 
 package: release ## Build a Debian package: .build/package
 	@.ci/setup package
@@ -147,7 +147,7 @@ dist: release ## Build all files of a release: .build/dist
 
 fresh: dist ## From those files to a tested program, in an empty system and in a bare Debian (needs root)
 	@.ci/setup fresh
-	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/Tools/Dist/run
+	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/System/release/dist/run
 
 examples: release ## Run every example against a real cluster, and kill what they rely on
 	@.ci/setup examples
@@ -155,10 +155,10 @@ examples: release ## Run every example against a real cluster, and kill what the
 
 site: release ## The page in a browser and the alerts in Prometheus, while nodes are killed
 	@.ci/setup site
-	Tests/Tools/StatusSite/page.py --bin .build/release
-	Tests/Tools/StatusSite/alerts.py --bin .build/release
-	Tests/Tools/Lan/notifications.py .build/release
-	Tests/Tools/Greens/greens.py .build/release --site
+	Tests/System/release/site/page.py --bin .build/release
+	Tests/System/release/site/alerts.py --bin .build/release
+	Tests/System/faults/lan/notifications.py .build/release
+	Tests/System/cli/greens/greens.py .build/release --site
 
 proto: setup ## Generate the code of the .proto files
 	Clients/python/generate
@@ -173,12 +173,12 @@ down: ## Stop the containers; their data stays in volumes
 
 containers: ## Run the image, docker-compose.yml and the Helm chart, and break what they rely on (needs root); SEED=7 plays one day
 	@.ci/setup containers
-	@[ "$$(id -u)" -eq 0 ] || sudo="sudo -E"; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/Tools/Containers/containers.py \
+	@[ "$$(id -u)" -eq 0 ] || sudo="sudo -E"; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/System/release/containers/containers.py \
 		$(if $(SEED),--parts days --seeds $(SEED))
 
 service: package ## Install the package under a real systemd, and try every service (needs root)
 	@.ci/setup service
-	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
+	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/System/release/service/service.sh
 
 clean: ## Remove what was built
 	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-api .build-lint-conda .build-lint .build-go .build-java .build-jdks .build-containers Clients/java/target

@@ -48,7 +48,8 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-nio-http2.git", from: "1.46.0"),
         .package(url: "https://github.com/apple/swift-log.git", from: "1.16.2"),
         collections,
-        .package(url: "https://github.com/apple/swift-protobuf.git", from: "1.39.0"),
+        // SwiftPM passes the default traits in a changing order, and then compiles the module again.
+        .package(url: "https://github.com/apple/swift-protobuf.git", from: "1.39.0", traits: []),
         .package(url: "https://github.com/apple/swift-argument-parser.git", from: "1.8.2"),
         .package(url: "https://github.com/jpsim/Yams.git", from: "6.2.2"),
         .package(
@@ -245,6 +246,10 @@ let package = Package(
             ],
             path: "Tests/Support/ClusterHarness", swiftSettings: strict),
         .target(
+            name: "ClusterSharing", dependencies: ["ClusterHarness"],
+            path: "Tests/Support/ClusterSharing", swiftSettings: strict),
+        .target(name: "COneAtATime", path: "Tests/Support/COneAtATime", publicHeadersPath: "."),
+        .target(
             name: "Chaos",
             dependencies: [
                 "ClusterHarness", "HistoryChecker", "SeededRandom", "AtomixAPI", "LatchAPI",
@@ -392,9 +397,13 @@ let package = Package(
             ],
             swiftSettings: strict),
         .testTarget(
+            name: "SmokeTests",
+            dependencies: ["ClusterSharing", "Chaos", "COneAtATime", "latchd", "latchctl"],
+            swiftSettings: strict),
+        .testTarget(
             name: "ClusterTests",
             dependencies: [
-                "LatchFiles", "LatchCertificates", "ClusterHarness", "Chaos", "LocalMachine",
+                "LatchFiles", "LatchCertificates", "ClusterSharing", "Chaos", "LocalMachine",
                 "SeededRandom", "LatchClient", "CommandGuard", "AtomixAPI", "LatchAPI", "Sockets",
                 "LatchTesting", grpcCore, protobuf, arguments, logging, nioCore, nioPosix,
                 product("ServiceLifecycle", "swift-service-lifecycle"),
@@ -412,6 +421,11 @@ let package = Package(
         .testTarget(name: "StructureTests", swiftSettings: strict),
     ]
 )
+
+// SwiftPM builds every test target. So the second tier is only there for `make test-all`.
+if Context.environment["LATCH_ALL"] != "1" {
+    package.targets.removeAll { ["ClusterTests", "ChaosTests"].contains($0.name) }
+}
 
 // `make quick` sets this variable, because SwiftPM links all tests of a package into one program.
 if Context.environment["LATCH_QUICK"] == "1" {

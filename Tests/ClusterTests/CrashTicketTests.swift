@@ -1,4 +1,5 @@
 import ClusterHarness
+import ClusterSharing
 import Foundation
 import GRPCCore
 import LatchAPI

@@ -1,5 +1,6 @@
 import Chaos
 import ClusterHarness
+import ClusterSharing
 import Foundation
 import GRPCCore
 import LatchAPI

@@ -1,3 +1,4 @@
+import ClusterSharing
 import Foundation
 import LatchClient
 import LocalMachine

@@ -1,4 +1,5 @@
 import ClusterHarness
+import ClusterSharing
 import GRPCCore
 import LatchAPI
 import LatchClient

@@ -1,5 +1,6 @@
 import AtomixAPI
 import ClusterHarness
+import ClusterSharing
 import Foundation
 import LatchClient
 import LocalMachine

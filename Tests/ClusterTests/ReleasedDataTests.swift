@@ -1,5 +1,6 @@
 import AtomixAPI
 import ClusterHarness
+import ClusterSharing
 import Foundation
 import GRPCCore
 import LatchAPI
@@ -418,5 +419,50 @@ struct ReleasedDataTests {
             let grant = try await client.withLatch("late-done") { $0 }
             #expect(grant.term == 2 && grant.fencingToken > 527)
         }
+    }
+
+    // MARK: fdc18cf7
+
+    @Test(
+        "crashes, failures, extra runs and shared pauses go on from data or a backup of layout 11",
+        arguments: [("data-11", 505, "2a5415d7"), ("backup.latch", 505, "2a5415d7")])
+    func crashes(name: String, index: Int, digest: String) async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "fdc18cf7/\(name)", index: index, digest: digest)
+            #expect(try await client.nodeStatus().level == 5)
+            for part in ["early", "late"] {
+                try await expectJobs(client, part)
+                try await expectPastDrains(client, part)
+                try await expectCrashes(client, "5-\(part)", isRestored: name == "backup.latch")
+            }
+        }
+    }
+
+    private func expectCrashes(_ client: LatchCluster, _ part: String, isRestored: Bool)
+        async throws
+    {
+        func history(_ name: String) async throws -> LatchHistory {
+            try await client.history("\(part)-\(name)", namespace: "default", evenIfMissing: true)
+        }
+        let jobs = try await client.jobs(namespace: "default", prefix: part)
+        let crashed = isRestored ? "2 failures in a row" : "1 failure"
+        let failures = [
+            "\(crashed), and the limit is 0", "2 failures in a row, and the limit is 1",
+        ]
+        let found: [String] = jobs.flatMap(\.violations).filter { $0.kind == "failed" }.map(\.text)
+        #expect(found == failures)
+        #expect(jobs.compactMap(\.pause?.reason) == ["long"])
+        #expect(try await history("twice").pauses.map(\.by) == ["oncall (ada)", "oncall (bo)"])
+        #expect(try await history("crashed").terms.map(\.isCrashed) == [true, false])
+        #expect(try await history("forced").mayOverlap)
+        // This throws if the extra run has begun an interval.
+        try await client.withLatch("\(part)-extra", minimumInterval: .seconds(86_400)) { _ in }
+
+        // The holder's value is the ticket that the release gave it.
+        let guarded = try await client.latch("\(part)-guarded")
+        if !isRestored { try await client.reportCrash(ticket: guarded.value) }
+        let cause: LatchTerm.Cause = isRestored ? .restored : .expired
+        #expect(try await history("guarded").terms.map(\.ended?.cause) == [cause])
     }
 }

@@ -1,5 +1,6 @@
 import AtomixAPI
 import ClusterHarness
+import ClusterSharing
 import Foundation
 import LatchAPI
 import Testing

@@ -1,5 +1,6 @@
 import AtomixAPI
 import ClusterHarness
+import ClusterSharing
 import GRPCCore
 import LatchClient
 import SwiftProtobuf

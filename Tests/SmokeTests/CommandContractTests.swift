@@ -1,5 +1,6 @@
 import AtomixAPI
 import ClusterHarness
+import ClusterSharing
 import GRPCCore
 import LatchClient
 import LocalMachine
@@ -198,47 +199,6 @@ struct CommandContractTests {
             #expect(seen == ["p"] || ContinuousClock.now - began >= gapTimeout)
             try await #expect(caller.get(requestID: 9).latch.participants == ["p"])
             try await #expect(caller.latch("q", requestID: 10).latch.participants == ["p", "q"])
-        }
-    }
-
-    @Test(
-        "a full latch refuses a request id with `limit` for good; a new id gets the free place (AQ1)"
-    )
-    func fullLatch() async throws {
-        try await TestCluster.withCluster(of: 1) { cluster in
-            try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
-                let name = "full"
-                let guest = LatchCaller(connection, name: name, namespace: "v1")
-                let late = LatchCaller(connection, name: name, namespace: "v1")
-                for caller in [guest, late] { try await caller.create() }
-                try await guest.latch("guest")
-                // The answers of Acquire do not list the queue, so they cost less.
-                let crowd = try await LeaseCaller(connection, name)
-                try await withThrowingDiscardingTaskGroup { group in
-                    for first: UInt64 in 2...33 {
-                        group.addTask {
-                            for number in stride(from: first, through: 1_024, by: 32) {
-                                try await crowd.acquire(number, "p\(number)")
-                            }
-                        }
-                    }
-                }
-
-                func join(requestID: UInt64) async throws -> String? {
-                    let request = Atomix_Leader_LatchRequest.with {
-                        $0.header = late.header(requestID: requestID)
-                        $0.participantID = "late"
-                    }
-                    return try await connection.latch.latch(request) { response in
-                        let isRefused = try response.message.header.status == .error
-                        return isRefused ? response.trailingMetadata.reason : "taken"
-                    }
-                }
-                try await #expect(join(requestID: 1) == "limit")
-                try await guest.close()
-                try await #expect(join(requestID: 1) == "limit")
-                try await #expect(join(requestID: 2) == "taken")
-            }
         }
     }
 

@@ -1,9 +1,9 @@
 import Foundation
-import Testing
+package import Testing
 
 /// Limits how many tests run at once, so that they do not overrun two cores. Every suite with real
 /// processes is in one lane. A test that runs for five minutes ends the process.
-struct Lane: SuiteTrait, TestTrait, TestScoping {
+package struct Lane: SuiteTrait, TestTrait, TestScoping {
     private actor Places {
         private var free: Int
         private var waiters: [CheckedContinuation<Void, Never>] = []
@@ -22,11 +22,11 @@ struct Lane: SuiteTrait, TestTrait, TestScoping {
     }
 
     private let places: Places
-    let isRecursive = true
+    package let isRecursive = true
 
     fileprivate init(width: Int) { places = Places(width) }
 
-    func provideScope(
+    package func provideScope(
         for test: Test, testCase: Test.Case?, performing function: @Sendable () async throws -> Void
     ) async throws {
         await places.take()
@@ -46,7 +46,7 @@ private let (waitingLane, workingLane) = (Lane(width: 5), Lane(width: 2))
 
 extension Trait where Self == Lane {
     /// For tests that mostly wait for a timer.
-    static var waiting: Lane { waitingLane }
+    package static var waiting: Lane { waitingLane }
     /// For tests that keep a core busy.
-    static var working: Lane { workingLane }
+    package static var working: Lane { workingLane }
 }

@@ -1,6 +1,7 @@
 import AtomixAPI
 import Chaos
 import ClusterHarness
+import ClusterSharing
 import Foundation
 import LatchAPI
 import LocalMachine

@@ -1,23 +1,25 @@
-import ClusterHarness
+package import ClusterHarness
 import GRPCCore
-import LatchClient
+package import LatchClient
 import LocalMachine
 import SeededRandom
 
 /// The size of a cluster whose number of nodes is not the subject of its test.
-let anySize: Int = effort(short: 1, long: 3)
+package let anySize: Int = effort(short: 1, long: 3)
 
 /// One cluster of three nodes for all tests that disturb no node. Each one uses its own latches.
-actor SharedCluster {
+package actor SharedCluster {
     private static let shared = SharedCluster()
     private var starting: Task<TestCluster, any Error>?
 
     /// The nodes are patient, so their first leader stays.
-    static let leader = Task<Int, any Error> { try await SharedCluster.get().leader() }
+    package static let leader = Task<Int, any Error> { try await SharedCluster.get().leader() }
 
-    static func get() async throws -> TestCluster { try await shared.cluster() }
+    package static func get() async throws -> TestCluster { try await shared.cluster() }
 
-    static func withClient(_ body: (TestCluster, LatchCluster) async throws -> Void) async throws {
+    package static func withClient(_ body: (TestCluster, LatchCluster) async throws -> Void)
+        async throws
+    {
         let cluster = try await get()
         try await cluster.withClient(timeout: .seconds(hangGuard)) { try await body(cluster, $0) }
     }
@@ -36,7 +38,7 @@ actor SharedCluster {
 
 /// Runs `body` once for each node of the shared cluster, with a connection to the node and a new
 /// latch name. The short form leaves out the second follower.
-func onEveryNode(
+package func onEveryNode(
     _ test: String, _ body: (NodeConnection, _ name: String) async throws -> Void
 ) async throws {
     let cluster = try await SharedCluster.get()
@@ -54,7 +56,7 @@ func onEveryNode(
 }
 
 /// The same for a test in which a lease or a session expires, as in ``withShortTime(_:test:_:)``.
-func onEveryNode(
+package func onEveryNode(
     _ test: String, ttl: UInt64,
     _ body: (NodeConnection, _ name: String, _ ttl: UInt64) async throws -> Void
 ) async throws {
@@ -64,7 +66,7 @@ func onEveryNode(
 }
 
 /// Runs steps that need a living lease or session. Throws ``TooSlow`` if it has ended first.
-func beforeExpiry(_ steps: () async throws -> Void) async throws {
+package func beforeExpiry(_ steps: () async throws -> Void) async throws {
     do {
         try await steps()
     } catch let error as RPCError {
