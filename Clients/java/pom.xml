@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>latchd</groupId>
   <artifactId>latchd</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <name>latchd</name>
   <description>Fenced locks, semaphores and leader election on a latchd cluster</description>
 

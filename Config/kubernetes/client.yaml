@@ -17,7 +17,7 @@ spec:
   initContainers:
     # latchctl is static, so its copy runs in any image.
     - name: latchctl
-      image: registry.example.com/latchd:0.5.0
+      image: registry.example.com/latchd:0.6.0
       command: [cp, /usr/local/bin/latchctl, /tools/]
       securityContext: &restricted
         allowPrivilegeEscalation: false

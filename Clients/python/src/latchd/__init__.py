@@ -11,7 +11,7 @@ from ._errors import Busy, Closed, Denied, GrantLost, Invalid, LatchError, Mixed
 from ._state import Holder, LatchState, Mode
 from ._threads import Client, Election, Grant, Lock
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 __all__ = [
     "AsyncClient",
