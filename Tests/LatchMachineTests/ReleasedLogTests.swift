@@ -10,7 +10,8 @@ struct ReleasedLogTests {
         var logs: [(String, UInt64)] = [
             ("f88f290/logs/commands.gz", 95), ("f88f290/logs/limits.gz", 340),
             ("f88f290/logs/long-queue.gz", 1_491), (logOfNode, 202),
-            (logWithModes, 431), ("8e0d2f68/logs/crowd.gz", 340), (logWithJobs, 528),
+            (logWithModes, 431), ("8e0d2f68/logs/crowd.gz", 340), ("8c1ef503/logs/node.gz", 528),
+            ("fdc18cf7/logs/node.gz", 505), ("fdc18cf7/logs/tables.gz", 1_020),
         ]
         for seed in 1...8 {
             logs.append(("f88f290/logs/random-\(seed).gz", seed <= 6 ? 400 : 1_000))
@@ -25,11 +26,14 @@ struct ReleasedLogTests {
         ]
         let jobs: [(Int, UInt64)] = [(2, 327), (5, 600), (7, 600), (14, 572), (50, 180), (68, 600)]
         logs += jobs.map { ("8c1ef503/logs/drill-\($0).gz", $1) }
+        let crashes: [(Int, UInt64)] = [
+            (3, 500), (5, 500), (8, 500), (14, 276), (17, 418), (26, 500), (32, 422),
+        ]
+        logs += crashes.map { ("fdc18cf7/logs/drill-\($0).gz", $1) }
         return logs + drills.map { ("8e0d2f68/logs/drill-\($0).gz", $1) }
     }()
     private static let logOfNode = "25dce99e/logs/node.gz"
     private static let logWithModes = "8e0d2f68/logs/node.gz"
-    private static let logWithJobs = "8c1ef503/logs/node.gz"
 
     private func bytes(of file: String) throws -> [UInt8] {
         Array(try Data(contentsOf: ReleasedLog.folder.appendingPathComponent(file)))
@@ -65,8 +69,11 @@ struct ReleasedLogTests {
 
     /// The codes in the first bytes of a command and of those inside it, such as `21 14 4`.
     private func codes(of envelope: CommandEnvelope) -> [UInt8] {
-        (envelope.caller == nil ? [] : [13]) + (envelope.slot == 0 ? [] : [21])
-            + (envelope.isPortioned ? [23] : codes(of: envelope.command))
+        var found: [UInt8] = envelope.beginsLevel5 ? [61] : []
+        if envelope.caller != nil { found.append(13) }
+        if envelope.slot != 0 { found.append(21) }
+        if envelope.isPortioned { found.append(23) }
+        return found + codes(of: envelope.command)
     }
 
     private func codes(of command: Command) -> [UInt8] {
@@ -112,18 +119,26 @@ struct ReleasedLogTests {
         #expect(try LatchMachine(snapshot: released).encodeSnapshot() == released)
     }
 
-    @Test("after its snapshot at index 300, the log with the jobs has every command of level 4")
-    func everyCommandWithJobs() throws {
-        // The backup was made before the last entry.
-        let lines = try ReleasedLog.lines(of: Self.logWithJobs).dropLast()
-        let log = try apply(Array(lines))
-        let commands = log.commands.filter { $0.key > 300 }.values
-        let added: Set<UInt8> = [27, 28, 29, 60]
-        #expect(added.subtracting(commands.flatMap(codes(of:))).isEmpty)
-        expectLaterLevel(than: 4, outside: added.union(1...34))
+    /// `snapshot` and `backup` are indexes, and `added` has the new codes.
+    typealias Level = (level: UInt8, release: String, snapshot: UInt64, backup: Int, added: [UInt8])
 
-        let released = try bytes(of: "8c1ef503/snapshot-10")
-        #expect(released.starts(with: Array("LATCHSNP".utf8) + [0, 10]))
+    private static let levels: [Level] = [
+        (4, "8c1ef503", 300, 527, [27, 28, 29, 60]), (5, "fdc18cf7", 300, 505, [61, 62]),
+    ]
+
+    @Test("after its snapshot, a node's log has every command of its level", arguments: levels)
+    func everyCommand(of row: Level) throws {
+        let lines = try ReleasedLog.lines(of: "\(row.release)/logs/node.gz")
+        let log = try apply(Array(lines.filter { !$0.hasPrefix("snapshot") }[...row.backup]))
+        // Only the first commands of a cluster have the mark of level 5.
+        let commands = log.commands.filter { $0.key > row.snapshot || $0.value.beginsLevel5 }.values
+        #expect(Set(row.added).subtracting(commands.flatMap(codes(of:))).isEmpty)
+        let known: [UInt8] = Self.levels.filter { $0.level <= row.level }.flatMap(\.added)
+        expectLaterLevel(than: row.level, outside: Set(known).union(1...34))
+
+        let layout: UInt8 = row.level + 6
+        let released = try bytes(of: "\(row.release)/snapshot-\(layout)")
+        #expect(released.starts(with: Array("LATCHSNP".utf8) + [0, layout]))
         #expect(log.machine.encodeSnapshot() == released)
         #expect(try LatchMachine(snapshot: released).encodeSnapshot() == released)
     }
@@ -172,9 +187,16 @@ struct ReleasedLogTests {
         #expect(machine.access.rules.map(\.identity) == ["*", "ann", "anonymous"])
     }
 
-    @Test("the files are those that f88f290 wrote")
-    func checksums() throws {
-        let pinned = [
+    @Test("the files are those that the release wrote", arguments: pinned.keys.sorted())
+    func checksums(release: String) throws {
+        for (file, checksum) in Self.pinned[release, default: [:]] {
+            let found = ReleasedLog.hash(try bytes(of: "\(release)/\(file)"))
+            #expect(String(found, radix: 16) == checksum, "\(file)")
+        }
+    }
+
+    private static let pinned: [String: [String: String]] = [
+        "f88f290": [
             "backup.latch": "d71e2c15da96eb43",
             "data/latchd.lock": "42e9f16ea3ca5b18",
             "data/latchd.sqlite": "880ed687c39b729b",
@@ -192,13 +214,8 @@ struct ReleasedLogTests {
             "logs/random-7.gz": "81ac4a5ff40a6fde",
             "logs/random-8.gz": "17fc915414ac6745",
             "snapshot-6": "4ac7665ad1b94e2c",
-        ]
-        try expect(pinned, in: "f88f290")
-    }
-
-    @Test("the files are those that 25dce99e wrote")
-    func checksumsWithLeases() throws {
-        let pinned = [
+        ],
+        "25dce99e": [
             "backup.latch": "cf4a8a6da7672d23",
             "data-7/latchd.lock": "7ad5e8b81d5f0d5b",
             "data-7/latchd.sqlite": "4e4ddd3f4f725cad",
@@ -224,13 +241,8 @@ struct ReleasedLogTests {
             "rules.txt": "60c0a882139cef4c",
             "snapshot-7": "86c7aa58a01a5fa4",
             "snapshot-8": "6de000f4f7756e74",
-        ]
-        try expect(pinned, in: "25dce99e")
-    }
-
-    @Test("the files are those that 8e0d2f68 wrote")
-    func checksumsWithModes() throws {
-        let pinned = [
+        ],
+        "8e0d2f68": [
             "backup.latch": "5551c5869d87a8a8",
             "data-9/latchd.lock": "44f92c34d0a0eae1",
             "data-9/latchd.sqlite": "e448be9653fc4779",
@@ -252,13 +264,8 @@ struct ReleasedLogTests {
             "logs/drill-75.gz": "126bd7ef5e11208f",
             "logs/node.gz": "c599397b631e227e",
             "snapshot-9": "e65624357f0af228",
-        ]
-        try expect(pinned, in: "8e0d2f68")
-    }
-
-    @Test("the files are those that 8c1ef503 wrote")
-    func checksumsWithJobs() throws {
-        let pinned = [
+        ],
+        "8c1ef503": [
             "backup.latch": "e8d820cb8eab519",
             "chart/values.schema.json": "d21a9dcd47deccbe",
             "chart/values.yaml": "59804f0c2f188794",
@@ -274,14 +281,25 @@ struct ReleasedLogTests {
             "logs/drill-7.gz": "6c990fce628dcdc1",
             "logs/node.gz": "6dc2a58139b4c604",
             "snapshot-10": "7166d3e052fee1c1",
-        ]
-        try expect(pinned, in: "8c1ef503")
-    }
-
-    private func expect(_ checksums: [String: String], in release: String) throws {
-        for (file, checksum) in checksums {
-            let found = ReleasedLog.hash(try bytes(of: "\(release)/\(file)"))
-            #expect(String(found, radix: 16) == checksum, "\(file)")
-        }
-    }
+        ],
+        "fdc18cf7": [
+            "backup.latch": "29beafffc4688024",
+            "chart/values.schema.json": "ea7355feae4e02b0",
+            "chart/values.yaml": "608cd34e8f08cae3",
+            "data-11/latchd.lock": "ef90b6e1817d4188",
+            "data-11/latchd.sqlite": "d562c3f7ba9aee1a",
+            "data-11/latchd.sqlite-wal": "cbf29ce484222325",
+            "data-11/latchd.watermark": "4730595a22257f8e",
+            "logs/drill-14.gz": "ae3846bf32c47e6",
+            "logs/drill-17.gz": "287adc4a5ca870a8",
+            "logs/drill-26.gz": "1d653fae57f6a80b",
+            "logs/drill-3.gz": "a3a696f1362a5053",
+            "logs/drill-32.gz": "25a2702c761ec9f7",
+            "logs/drill-5.gz": "9a8297a4a5391432",
+            "logs/drill-8.gz": "ca3351a4eeecfbf0",
+            "logs/node.gz": "3890e57a69bf9a7b",
+            "logs/tables.gz": "a5e0fd8e69031035",
+            "snapshot-11": "d1885957c2393a12",
+        ],
+    ]
 }

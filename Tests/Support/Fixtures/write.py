@@ -1,18 +1,9 @@
-"""Lets the programs of 25dce99e write their fixtures, into a folder that does not exist. README.md has the recipe.
+"""Lets the programs of a new release write its fixtures. README.md has the recipe, and lists the files.
 
-    write-25dce99e.py PROGRAMS FOLDER
-
-The node has certificates. The sessions and leases that are left have a TTL of 24 hours. The files are:
-
-    data-7                   a snapshot of layout 7 at index 100, then every command of cluster version 2, until 169
-    data-8                   the same directory later: a snapshot of layout 8 at index 200, and entries up to 202
-    backup.latch, rules.txt  the output of `latchctl backup` and `latchctl access show` at index 202
-    snapshot-7, snapshot-8   the snapshots of the two directories
-    logs/node.gz             the node's whole log, with its digest and its snapshot after each call
-
-Recorder-25dce99e.swift adds logs/drill-*.gz. These random entries meet limits, exact deadlines and restores.
+    write.py PROGRAMS FOLDER
 """
 import gzip
+import itertools
 import shutil
 import sqlite3
 import struct
@@ -25,7 +16,7 @@ import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from harness import ROOT, Latchd, expect, until
 
-DAY_MS = 86_400_000
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 SERVICES = {"v1": "latchd.v1.LatchService", "atomix": "atomix.leader.LeaderLatchService", "kv": "etcdserverpb.KV",
             "lease": "etcdserverpb.Lease", "lock": "v3lockpb.Lock", "cluster": "latchd.v1.Cluster"}
 
@@ -121,7 +112,7 @@ class Node(Latchd):
         self.checkpoints[index] = digest, state
 
     def keep(self, folder):
-        """Stops the node, and copies its data. Returns the snapshot and the entries in it."""
+        """Stops the node, and copies its data. Returns the entries in it."""
         expect("the node stops with 0", self.stop(1)[0] == 0)
         shutil.copytree(f"{self.folder}/data", folder)
         print(folder.name, self.run("latchd", "verify", "data"))
@@ -133,7 +124,7 @@ class Node(Latchd):
                 term = struct.unpack_from(">Q", run, at)[0]
                 payload, at = blob(run, at + 8)
                 entries.append((term, payload))
-        return b"".join(row[0] for row in database.execute("SELECT bytes FROM snapshot_chunk ORDER BY number")), entries
+        return entries
 
     def lines(self, entries):
         yield "begin 0"
@@ -144,7 +135,8 @@ class Node(Latchd):
                 yield "skip"
             else:
                 yield f"entry {term} {payload.hex()}" + (f" {digest:x}" if state else "")
-            if state:
+            # A checkpoint costs a replay much more than an entry does.
+            if state and index % 20 == 0:
                 yield f"snapshot {len(state)} {fnv(state):x}"
 
 
@@ -185,7 +177,7 @@ class Story:
         index = status().last_applied
         until("a snapshot", 120, has_snapshot)
 
-    def layout_7(self):
+    def queues(self):
         self.acquire(self.first, 1, "job", "alpha", value="10.0.0.1:80")
         self.acquire(self.second, 1, "job", "beta")
         self.acquire(self.second, 3, "job", "gamma", wait_ms=DAY_MS // 2)
@@ -265,27 +257,237 @@ class Story:
             self.call("lease.LeaseKeepAlive", ID=lease)
 
 
+class Modes:
+    """One scene for each latch. The names of the latches begin with `prefix`."""
+
+    def __init__(self, story, prefix):
+        self.story, self.call, self.prefix = story, story.call, prefix
+        self.lease = story.lease()
+        # A group uses the numbers after its own.
+        self.numbers = itertools.count(100, 100)
+
+    def latch(self, name):
+        return latch(self.prefix + name)
+
+    def take(self, name, participant, also=(), method="AcquireInMode", **more):
+        """Returns the fields that name the acquisition."""
+        key = {"lease_id": more.pop("lease", self.lease), "request_id": next(self.numbers)}
+        self.call(f"v1.{method}", **key, latch=self.latch(name), participant=participant, report_position=True,
+                  also=list(map(self.latch, also)), **{"hears_drain": True} | more)
+        return key
+
+    def preempt(self, name, participant, ms=HOUR_MS, priority=5):
+        return self.take(name, participant, priority=priority, preempt_drain_ms=ms)
+
+    def release(self, key, **more):
+        self.call("v1.Release", **key, **more)
+
+    def state(self, name):
+        return self.story.state(self.prefix + name)
+
+    def drain(self, name, ms, **more):
+        self.call("v1.Drain", "oncall", latch=self.latch(name), fencing_token=self.state(name).fencing_token,
+                  drain_ms=ms, **more)
+
+    def await_loss(self, key):
+        def lost():
+            return [loss.request_id for loss in self.story.node.ask("v1.WatchLease", lease_id=self.lease).losses]
+
+        until("the end of a drain", 60, lambda: key["request_id"] in lost())
+
+    def readers(self):
+        first = self.take("catalog", "reader-0", shared=True)
+        for n in (1, 2):
+            self.take("catalog", f"reader-{n}", shared=True)
+        self.take("catalog", "writer")
+        self.take("catalog", "reader-3", shared=True)
+        self.release(first)
+
+    def groups(self):
+        self.take("accounts", "both", also=["invoices"])
+        self.take("orders", "blocked", also=["invoices"])
+        self.release(self.take("nightly", "idle", also=["invoices"]))
+        self.take("nightly", "job", min_interval_ms=DAY_MS)
+
+    def drains(self):
+        first, _, third, _ = (self.take("service", name) for name in ("one", "two", "three", "four"))
+        self.drain("service", HOUR_MS, to="three")
+        self.release(first)
+        self.drain("service", 50, evict=True)
+        self.await_loss(third)
+        self.drain("service", HOUR_MS, to="four")
+
+    def preemptions(self):
+        low = self.take("leader", "low")
+        middle = self.preempt("leader", "middle")
+        self.release(low)
+        self.preempt("leader", "high", ms=50, priority=6)
+        self.await_loss(middle)
+        self.release(middle)
+        self.preempt("leader", "highest", priority=7)
+
+        self.take("called-off", "holder")
+        self.release(self.preempt("called-off", "leaving"))
+        self.take("deaf", "holder", hears_drain=False)
+        self.preempt("deaf", "preemptor")
+
+        self.take("inherited", "holder")
+        patient = self.preempt("inherited", "patient")
+        self.preempt("inherited", "hasty", ms=1_000)
+        self.release(patient)
+
+        self.preempt("handed", "preemptor")
+        self.take("handed", "heir")
+        self.call("v1.HandOver", "oncall", latch=self.latch("handed"), to="heir",
+                  fencing_token=self.state("handed").fencing_token)
+
+    def failures(self):
+        """Eight failures make the longest pause."""
+        for name, mode in (("crashing", {"priority": 5, "preempt_drain_ms": HOUR_MS}), ("failing", {})):
+            for _ in range(8):
+                failing = self.take(name, "failing", **mode)
+                humble = self.take(name, "humble", priority=-1)
+                self.release(failing, exit_status=1)
+                self.release(humble, exit_status=0)
+            first = self.take(name, "first", priority=-1)
+            self.take(name, "humble", priority=-1)
+            self.preempt(name, "urgent", priority=100)
+            self.release(first, exit_status=0)
+
+    def portions(self):
+        lease = self.story.lease()
+        names = [f"many-{n}" for n in range(64)]
+        for n in range(9):
+            self.take(names[0], f"group-{n}", also=names[1:], lease=lease)
+        self.call("v1.RevokeLease", lease_id=lease)
+        self.call("v1.Delete", "oncall", latches=list(map(self.latch, names)))
+
+    def long_lease(self):
+        lease = self.call("lease.LeaseGrant", TTL=9_000_000_000).ID
+        self.call("kv.Put", key=f"{self.prefix}lasting".encode(), value=b"long", lease=lease)
+
+    def play(self):
+        for scene in (self.readers, self.groups, self.drains, self.preemptions, self.portions, self.long_lease,
+                      self.failures):
+            scene()
+
+
+class Jobs(Modes):
+    def order(self, verb, name, **fields):
+        self.call(f"cluster.{verb}", "oncall", latch=self.latch(name), **fields)
+
+    def expectations(self):
+        for name, end in (("done", {"exit_status": 0}), ("failed", {"exit_status": 3}), ("abandoned", {"abandoned": True})):
+            self.order("Expect", name, expectation={"success_every_ms": HOUR_MS})
+            self.release(self.take(name, "job"), **end)
+        self.take("hung", "job")
+        self.order("Expect", "hung", expectation={"max_held_ms": 1})
+        for name in ("vacant", "dropped"):
+            self.order("Expect", name, expectation={"max_vacant_ms": 1})
+        self.order("Expect", "dropped")
+
+        key = f"{self.prefix}key"
+        self.call("cluster.Expect", "admin", latch={"namespace": "etcd.v3", "name": key}, expectation={"max_held_ms": HOUR_MS})
+        self.call("kv.Put", key=key.encode(), lease=8)
+        self.call("kv.DeleteRange", key=key.encode())
+
+    def pauses(self):
+        holder = self.take("paused", "holder")
+        self.take("paused", "waiter")
+        self.order("Pause", "paused", reason="migration")
+        self.drain("paused", HOUR_MS, evict=True)
+        self.release(holder)
+
+        self.take("timed", "holder")
+        self.order("Pause", "timed", reason="night", for_ms=DAY_MS)
+        self.drain("timed", HOUR_MS, evict=True)
+
+        self.take("resumed", "holder")
+        self.order("Pause", "resumed", reason="mistake")
+        self.drain("resumed", HOUR_MS, evict=True)
+        self.order("Resume", "resumed")
+
+        self.order("Pause", "over", reason="moment", for_ms=50)
+        self.take("over", "waiter")
+        until("the end of a pause", 60, lambda: self.state("over").holder)
+
+    def kept_grant(self):
+        self.take("kept", "holder", hears_drain=False, keeps_grant=True)
+        self.preempt("kept", "preemptor", ms=50)
+
+    def play(self):
+        for scene in (self.kept_grant, self.expectations, self.pauses, super().play):
+            scene()
+
+
+class Crashes(Jobs):
+    """The scenes of cluster version 5."""
+
+    def crash(self):
+        lease = self.call("v1.GrantLease", ttl_ms=DAY_MS)
+        self.order("Expect", "crashed", expectation={"max_failures": 0, "max_vacant_ms": HOUR_MS})
+        self.take("crashed", "victim", lease=lease.lease_id)
+        self.take("crashed", "heir")
+        self.take("incomplete", "victim", also=["crashed"], lease=lease.lease_id)
+        self.call("v1.RevokeLease", crash_ticket=lease.ticket)
+
+    def ticket(self):
+        """The holder publishes its ticket, so that a test can report its crash."""
+        lease = self.call("v1.GrantLease", ttl_ms=DAY_MS)
+        self.take("guarded", "holder", lease=lease.lease_id, value=lease.ticket)
+
+    def failed_writer(self):
+        self.order("Expect", "written", expectation={"max_failures": 1})
+        for _ in range(2):
+            self.release(self.take("written", "writer"), exit_status=3)
+        self.release(self.take("written", "reader", shared=True), exit_status=0)
+
+    def extra_runs(self):
+        self.release(self.take("extra", "done", method="AcquireExtra"), exit_status=0)
+        for name in ("holder", "waiter"):
+            self.take("extra-held", name, method="AcquireExtra")
+
+    def people(self):
+        self.order("Pause", "twice", by="ada", reason="long")
+        self.order("Pause", "twice", by="bo", reason="short", for_ms=DAY_MS)
+
+    def forced_holder(self):
+        self.take("forced", "victim")
+        self.call("v1.Delete", "oncall", latches=[self.latch("forced")], even_if_held=True)
+
+    def namesakes(self):
+        self.take("namesakes", "holder")
+        for value in ("crashed", "restarted"):
+            self.take("namesakes", "twin", lease=self.story.lease(), value=value)
+        self.call("v1.HandOver", "oncall", latch=self.latch("namesakes"), to="twin",
+                  fencing_token=self.state("namesakes").fencing_token)
+
+    def play(self):
+        for scene in (self.crash, self.ticket, self.failed_writer, self.extra_runs, self.people, self.forced_holder,
+                      self.namesakes):
+            scene()
+
+
 def main(programs, folder):
     folder = Path(folder).absolute()
+    # This fails if the release has its files already.
     (folder / "logs").mkdir(parents=True)
     with Node(programs) as node:
         story = Story(node)
-        story.layout_7()
+        for part in (story.queues, story.sessions, story.leases, story.slots, story.keys):
+            part()
+        Crashes(story, "5-early-").play()
+        Jobs(story, "early-").play()
         story.await_snapshot()
         node.stop(1)
         node.resume(every_entries=20_000)
-        for part in (story.sessions, story.leases, story.slots, story.keys):
-            part()
-        (folder / "snapshot-7").write_bytes(node.keep(folder / "data-7")[0])
-
-        node.resume(every_entries=100)
-        story.await_snapshot()
-        story.renew(story.second)
-        (folder / "rules.txt").write_text(node.latchctl("access", "show"))
-        shutil.copy(f"{node.folder}/backup.latch", folder)
-        snapshot, entries = node.keep(folder / "data-8")
-        (folder / "snapshot-8").write_bytes(snapshot)
-        text = "".join(line + "\n" for line in node.lines(entries))
+        Crashes(story, "5-late-").play()
+        Jobs(story, "late-").play()
+        print(node.run("latchd", "verify", shutil.copy(f"{node.folder}/backup.latch", folder)))
+        snapshot = node.checkpoints[max(node.checkpoints)][1]
+        layout = struct.unpack_from(">H", snapshot, 8)[0]
+        (folder / f"snapshot-{layout}").write_bytes(snapshot)
+        text = "".join(line + "\n" for line in node.lines(node.keep(folder / f"data-{layout}")))
         (folder / "logs" / "node.gz").write_bytes(gzip.compress(text.encode(), mtime=0))
 
 
