@@ -20,7 +20,9 @@ def control_groups():
     own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
     places = [Path(f"/sys/fs/cgroup/{mount}{own[name]}")
               for mount, name in (("", ""), ("unified", ""), ("systemd", "name=systemd")) if name in own]
-    groups = [place / f"lan-{uuid.uuid4().hex}" for place in places if (place / "cgroup.procs").exists()]
+    # systemd-nspawn needs the same name in all hierarchies.
+    name = f"lan-{uuid.uuid4().hex}"
+    groups = [place / name for place in places if (place / "cgroup.procs").exists()]
     expect("this system has no control groups for systemd", groups)
     try:
         for group in groups:
