@@ -93,6 +93,8 @@ extension Calls {
         func timer(_ time: Duration, _ end: News) -> Task<Void, any Error> {
             Task(executorPreference: LibraryThread.renewals) {
                 try await rest(for: time)
+                // No node is late while its connection still waits for this thread.
+                try await LibraryThread.renewals.waitForTurn()
                 output.yield(end)
             }
         }

@@ -25,6 +25,13 @@ final class LibraryThread: TaskExecutor {
         loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 
+    /// Returns when the connections that are waiting now have begun.
+    func waitForTurn() async throws {
+        let turn: EventLoopPromise<Void> = loop.makePromise()
+        connects.add(turn)
+        try await turn.getOrFailOnCancel()
+    }
+
     /// Starts a task on this thread.
     @discardableResult
     func start<Value: Sendable>(
