@@ -381,7 +381,7 @@ let package = Package(
             name: "LatchClientTests",
             dependencies: [
                 "LatchConsole", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
-                "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterHarness", "LatchTesting",
+                "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterSharing", "LatchTesting",
                 "LatchCertificates", "Sockets", arguments, grpcCore, logging, nioCore, nioPosix,
                 protobuf,
                 // It is run, not imported.

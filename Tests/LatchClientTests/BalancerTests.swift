@@ -1,3 +1,4 @@
+import ClusterSharing
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -6,7 +7,7 @@ import Testing
 @testable import LatchClient
 @testable import LatchTesting
 
-@Suite("A client behind a balancer")
+@Suite("A client behind a balancer", .working)
 struct BalancerTests {
     @Test("a new client gets its latch although each round first meets two frozen nodes")
     func frozenNodes() async throws {

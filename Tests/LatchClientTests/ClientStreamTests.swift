@@ -1,3 +1,4 @@
+import ClusterSharing
 import GRPCEdge
 import LatchAPI
 import LocalMachine
@@ -5,7 +6,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("The streams of a client", .serialized, .timeLimit(.minutes(2)))
+@Suite("The streams of a client", .working)
 struct ClientStreamTests {
     /// Waits until the node has no open call. Returns the methods of those that were cancelled.
     private func cancelled(at node: ScriptedNode) async throws -> [String] {

@@ -1,4 +1,5 @@
 import ClusterHarness
+import ClusterSharing
 import Dispatch
 import NIOCore
 import NIOPosix
@@ -39,7 +40,7 @@ enum Sample {
     }
 }
 
-@Suite("The health of a cluster")
+@Suite("The health of a cluster", .working)
 struct ClusterStatusTests {
     @Test("a silent name server does not delay the status, which the other nodes report")
     func silentNameServer() async throws { try await withShortTime(2_000, silentNameServer) }
@@ -67,8 +68,7 @@ struct ClusterStatusTests {
     }
 
     @Test(
-        "a shutdown gives up a connection that is being made, and closes it",
-        .timeLimit(.minutes(1)))
+        "a shutdown gives up a connection that is being made, and closes it")
     func shutdownWhileConnecting() async throws {
         let group = MultiThreadedEventLoopGroup.singleton
         let accepted = group.next().makePromise(of: (any Channel).self)

@@ -1,3 +1,4 @@
+import ClusterSharing
 import GRPCEdge
 import LatchAPI
 import LocalMachine
@@ -19,7 +20,7 @@ private final class Steps: Sendable {
     }
 }
 
-@Suite("The library tells its program the truth", .serialized, .timeLimit(.minutes(2)))
+@Suite("The library tells its program the truth", .working)
 struct ContractTests {
     @Test("a body that ignores its loss returns its result, and the loss is logged")
     func silentLoss() async throws {

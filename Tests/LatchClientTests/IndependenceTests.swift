@@ -1,3 +1,4 @@
+import ClusterSharing
 import Dispatch
 import Foundation
 import GRPCEdge
@@ -12,7 +13,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("The program cannot delay the library", .serialized, .timeLimit(.minutes(2)))
+@Suite("The program cannot delay the library", .working)
 struct IndependenceTests {
     @Test("a blocked log and a blocked cancellation handler delay no loss, renewal or release")
     func blockedProgram() async throws {
@@ -71,7 +72,7 @@ struct IndependenceTests {
         } _: { leases, _, client in
             var holds: [LatchHold] = []
             for _ in 0..<120 { holds.append(try await client.hold("a", ttl: long)) }
-            func load(_ lane: Lane) throws -> Int {
+            func load(_ lane: LatchClient.Lane) throws -> Int {
                 try client.calls.channels.channel(for: client.endpoints[0], in: lane).transport.load
             }
             try await until("two streams and six waiters are there") {

@@ -1,4 +1,5 @@
 import ClusterHarness
+import ClusterSharing
 import GRPCEdge
 import LatchAPI
 import LocalMachine
@@ -6,7 +7,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("Acquisitions share a lease", .serialized, .timeLimit(.minutes(2)))
+@Suite("Acquisitions share a lease", .working)
 struct SharedLeaseTests {
     @Test(
         "concurrent callers share one lease for each TTL, and each makes one Acquire and one Release"
@@ -231,7 +232,7 @@ struct SharedLeaseTests {
     }
 }
 
-@Suite("The losses of a lease", .serialized, .timeLimit(.minutes(2)))
+@Suite("The losses of a lease", .working)
 struct LeaseLossTests {
     @Test("a loss in a renewal concerns its own grant only, and that deadline does not move")
     func inRenewal() async throws {
@@ -393,9 +394,7 @@ struct LeaseLossTests {
     }
 }
 
-@Suite(
-    "No latch stays held under a lease that others keep alive", .serialized, .timeLimit(.minutes(2))
-)
+@Suite("No latch stays held under a lease that others keep alive", .working)
 struct AbandonedAcquisitionTests {
     @Test("a dropped hold is released after the last deadline of its grant")
     func dropped() async throws {

@@ -1,9 +1,10 @@
+import ClusterSharing
 import LocalMachine
 import Testing
 
 @testable import LatchClient
 
-@Suite("Endpoints of more than one cluster")
+@Suite("Endpoints of more than one cluster", .working)
 struct MixedClustersTests {
     /// Runs `body` with a client and its two nodes.
     private func withTwoNodes(

@@ -1,3 +1,4 @@
+import ClusterSharing
 import GRPCEdge
 import LatchAPI
 import LocalMachine
@@ -7,7 +8,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("Readers, groups, priorities and drains", .serialized, .timeLimit(.minutes(2)))
+@Suite("Readers, groups, priorities and drains", .working)
 struct ModeTests {
     @Test("a request that makes no sense is refused before any call")
     func nonsense() async throws {

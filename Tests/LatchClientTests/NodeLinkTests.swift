@@ -1,3 +1,4 @@
+import ClusterSharing
 import NIOCore
 import NIOPosix
 import Sockets
@@ -6,7 +7,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("An attempt to connect")
+@Suite("An attempt to connect", .working)
 struct NodeLinkTests {
     @Test("it outlasts its usual limit only while the renewals are slow")
     func followsTheRenewals() async throws {
@@ -98,7 +99,7 @@ struct NodeLinkTests {
         }
     }
 
-    @Test("a client passes the frozen first address of a name", .timeLimit(.minutes(2)))
+    @Test("a client passes the frozen first address of a name")
     func frozenAddress() async throws {
         try await ScriptedLeases.with { _, node, _ in
             let mute = try await ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)

@@ -1,10 +1,11 @@
+import ClusterSharing
 import LatchAPI
 import LocalMachine
 import Testing
 
 @testable import LatchClient
 
-@Suite("One value has all options for taking a latch")
+@Suite("One value has all options for taking a latch", .working)
 struct OptionsTests {
     @Test(
         "every form sends every option",

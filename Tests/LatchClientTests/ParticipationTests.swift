@@ -1,4 +1,5 @@
 import ClusterHarness
+import ClusterSharing
 import GRPCEdge
 import LatchAPI
 import LocalMachine
@@ -6,7 +7,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("A participation, and all answers of a node to it")
+@Suite("A participation, and all answers of a node to it", .working)
 struct ParticipationTests {
     @Test(
         "after the join a final status only breaks the stream, but the end of the session is the end"
@@ -136,8 +137,7 @@ struct ParticipationTests {
     }
 
     @Test(
-        "a hold whose deadline passed leaves the queue before its session expires",
-        .timeLimit(.minutes(1)))
+        "a hold whose deadline passed leaves the queue before its session expires")
     func leaveAfterDeadline() async throws {
         let time = ClientTime()
         try await ScriptedNode.with(settings: .patient { $0.time = time }) { node, client in
@@ -159,7 +159,7 @@ struct ParticipationTests {
     }
 }
 
-@Suite("Observing")
+@Suite("Observing", .working)
 struct ObservingTests {
     @Test("the shutdown of the client ends the observations, and is no interruption")
     func shutdown() async throws {
@@ -174,7 +174,7 @@ struct ObservingTests {
     }
 }
 
-@Suite("The shutdown of a latch whose work does not end at once")
+@Suite("The shutdown of a latch whose work does not end at once", .working)
 struct ShutdownPatienceTests {
     @Test("within its patience the latch stays alive until the work has ended, and is then left")
     func patient() async throws {

@@ -1,3 +1,4 @@
+import ClusterSharing
 import Foundation
 import LatchCertificates
 import Sockets
@@ -6,7 +7,7 @@ import Testing
 @testable import LatchClient
 
 /// The library knows a node by its URI name. All these servers have the right CA and address.
-@Suite("The library talks only to a server whose certificate names a node of its cluster")
+@Suite("The library talks only to a server whose certificate names a node of its cluster", .working)
 struct ServerCertificateTests {
     /// Takes a latch at a server that shows such a certificate, and returns the token.
     private func take(at node: ScriptedNode, named name: String, uses: String) async throws

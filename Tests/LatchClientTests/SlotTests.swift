@@ -1,3 +1,4 @@
+import ClusterSharing
 import GRPCEdge
 import LatchAPI
 import LocalMachine
@@ -7,7 +8,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("Slots, intervals and exit statuses in the library", .serialized, .timeLimit(.minutes(2)))
+@Suite("Slots, intervals and exit statuses in the library", .working)
 struct SlotTests {
     @Test("impossible slots and intervals are refused before any call")
     func limits() async throws {

@@ -1,3 +1,4 @@
+import ClusterSharing
 import GRPCCore
 import LatchAPI
 import Synchronization
@@ -5,7 +6,7 @@ import Testing
 
 @testable import LatchClient
 
-@Suite("The timeout after a write")
+@Suite("The timeout after a write", .working)
 struct SlowWriteTests {
     enum Write: CaseIterable {
         case withResponse, withoutResponse, stream

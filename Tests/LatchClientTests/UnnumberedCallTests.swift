@@ -1,3 +1,4 @@
+import ClusterSharing
 import LatchAPI
 import Synchronization
 import Testing
@@ -9,7 +10,7 @@ private struct LostAnswer: Error {}
 
 /// Evictions and hand-overs have no request id. So an earlier attempt of the same call can be the
 /// reason for a refusal.
-@Suite("A call without a request id")
+@Suite("A call without a request id", .working)
 struct UnnumberedCallTests {
     /// Returns the error of a call whose attempts end with these errors, one after the other.
     private func failure(
