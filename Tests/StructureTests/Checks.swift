@@ -125,7 +125,7 @@ enum Checks {
     }
 
     static func unknownMakeTargets(_ file: SourceFile, known: Set<String>) -> [Finding] {
-        matches(#"(?:`|^\s*|&& )make ([a-z]+)"#, in: file, raw: true).filter {
+        matches(#"(?:`|^\s*|&& )make ([a-z][a-z-]*)"#, in: file, raw: true).filter {
             !known.contains($0.word)
         }
         .map { Finding(path: file.path, line: $0.line, message: "no such target: make \($0.word)") }

@@ -28,7 +28,7 @@ struct DocumentTests {
     func makeTargets() throws {
         let makefile = try #require(SourceTree.file("Makefile"))
         let targets = makefile.lines.compactMap { line -> (name: String, explained: Bool)? in
-            guard let match = line.firstMatch(of: #/^([a-z]+):/#) else { return nil }
+            guard let match = line.firstMatch(of: #/^([a-z-]+):/#) else { return nil }
             return (String(match.1), line.contains("## "))
         }
         #expect(targets.count > 10)

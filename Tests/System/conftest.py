@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 import pytest
 from harness import IS_LONG, ROOT, Failure, Servers, calm_nodes
-from harness.network import Network, isolation
+from harness.network import Network, is_isolated, isolation
 
 SEED = int(os.environ.get("LATCH_SEED") or random.randrange(10**9))
 # The one test of a pytest that `run_isolated` has started.
@@ -41,7 +41,8 @@ def stack():
 
 @pytest.fixture
 def network():
-    return Network()
+    """None for a test that may run without namespaces, where the system allows none."""
+    return Network() if is_isolated() else None
 
 
 @pytest.fixture(scope="session")
@@ -81,7 +82,8 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         if not ISOLATED_TEST and (item.get_closest_marker("isolated") or "network" in item.fixturenames):
             wishes = item.get_closest_marker("isolated", pytest.mark.isolated).kwargs
-            item.setup, item.runtest = lambda: None, functools.partial(run_isolated, item, **wishes)
+            item.setup = item.teardown = lambda: None
+            item.runtest = functools.partial(run_isolated, item, **wishes)
 
 
 def run_isolated(item, before=lambda config: None, as_root=False, if_allowed=False):
@@ -96,9 +98,10 @@ def run_isolated(item, before=lambda config: None, as_root=False, if_allowed=Fal
     except Failure as refusal:
         if not if_allowed:
             raise
-        item.warn(UserWarning(f"NO LAN: the test plays on loopback, because {refusal}"))
-        type(item).setup(item)
-        return type(item).runtest(item)
+        item.warn(UserWarning(f"the test runs on loopback, because {refusal}"))
+        del item.setup, item.runtest, item.teardown
+        item.setup()
+        return item.runtest()
     call = item.config.invocation_params
     with tempfile.TemporaryDirectory(dir=ROOT / ".build") as folder:
         results = Path(folder, "results.xml")

@@ -1,10 +1,9 @@
 import sys
 
 import pytest
-from harness import steady_nodes, tools
+from harness import steady_nodes
 
 from . import patient
-from .real import hosts_python
 
 
 @pytest.fixture(scope="module")
@@ -24,11 +23,3 @@ def cluster(programs):
 def interpreter():
     """It runs the programs of a test."""
     return sys.executable
-
-
-def pytest_runtest_setup(item):
-    """Prepares a test that another pytest runs in isolation. That one cannot download anything, and tears down itself."""
-    if "runtest" in vars(item):
-        item.teardown = lambda: None
-        tools.install("lan-short")
-        hosts_python()

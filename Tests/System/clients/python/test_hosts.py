@@ -8,7 +8,16 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import IS_LONG, OPENER, PATIENCE, free_ports, get, steady_nodes, until
+from harness import (
+    IS_LONG,
+    OPENER,
+    PATIENCE,
+    free_ports,
+    get,
+    steady_nodes,
+    tools,
+    until,
+)
 
 from .real import Case, hosts_python
 
@@ -70,6 +79,7 @@ def interpreter():
     return hosts_python()
 
 
+@pytest.mark.isolated(before=lambda _: (tools.install("lan-short"), hosts_python()), if_allowed=True)
 class Host(Case):
     @pytest.fixture
     def cluster(self, network, programs, stack):

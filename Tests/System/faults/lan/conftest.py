@@ -5,7 +5,6 @@ import resource
 
 import pytest
 from harness import ROOT, team, tools
-from harness.network import is_isolated
 from harness.relay import in_thread
 
 from . import report
@@ -24,7 +23,7 @@ def pytest_configure(config):
 
 
 @pytest.fixture
-def new_stage(request, programs, seed, stack):
+def new_stage(request, network, programs, seed, stack):
     """Starts a `Stage` with these settings. `row` is its row in the tables."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
@@ -32,8 +31,6 @@ def new_stage(request, programs, seed, stack):
     commands["python"] = commands["threads"]
     # By default the JVM keeps a name's addresses for 30 s. A new client behind `moving` would know only the victims.
     commands["java"].append("-Dsun.net.inetaddr.ttl=5")
-    # Only the short scene may play without one.
-    network = request.getfixturevalue("network") if is_isolated() else None
     test, failures = request.node, request.session.testsfailed
 
     def start(row="", **settings):
