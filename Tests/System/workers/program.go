@@ -12,8 +12,6 @@ import (
 	latchd "example.com/latchd"
 )
 
-func init() { program = (*job).program }
-
 // program is the README's program, with one long step.
 func (j *job) program(latch, ttl, form, ending, folder string) {
 	awaitFile := func(name string, each func()) {

@@ -24,9 +24,6 @@ const step = 50 * time.Millisecond
 
 var client atomic.Pointer[latchd.Client]
 
-// program.go sets it. Without that file the worker builds with older packages.
-var program func(j *job, latch, ttl, form, ending, folder string)
-
 func now() time.Duration {
 	const clockBoottime = 7
 	var at syscall.Timespec
@@ -54,14 +51,15 @@ var kinds = map[error]string{
 }
 
 var libraryOptions = map[string]func(string) latchd.Option{
-	"wait":     func(value string) latchd.Option { return latchd.Wait(ms(value)) },
-	"slots":    func(value string) latchd.Option { return latchd.Slots(number(value)) },
-	"interval": func(value string) latchd.Option { return latchd.MinInterval(ms(value)) },
-	"shared":   func(string) latchd.Option { return latchd.Shared() },
-	"priority": func(value string) latchd.Option { return latchd.Priority(number(value)) },
-	"preempt":  func(value string) latchd.Option { return latchd.Preempt(ms(value)) },
-	"also":     func(value string) latchd.Option { return latchd.Also(value) },
-	"again":    func(string) latchd.Option { return latchd.OnRetry(func(err error) { log.Print(err) }) },
+	"wait":       func(value string) latchd.Option { return latchd.Wait(ms(value)) },
+	"slots":      func(value string) latchd.Option { return latchd.Slots(number(value)) },
+	"interval":   func(value string) latchd.Option { return latchd.MinInterval(ms(value)) },
+	"shared":     func(string) latchd.Option { return latchd.Shared() },
+	"priority":   func(value string) latchd.Option { return latchd.Priority(number(value)) },
+	"preempt":    func(value string) latchd.Option { return latchd.Preempt(ms(value)) },
+	"no-preempt": func(string) latchd.Option { return latchd.NoPreempt() },
+	"also":       func(value string) latchd.Option { return latchd.Also(value) },
+	"again":      func(string) latchd.Option { return latchd.OnRetry(func(err error) { log.Print(err) }) },
 }
 
 type job struct {
@@ -256,7 +254,7 @@ func main() {
 		words := strings.Fields(lines.Text())
 		switch j := jobs[words[1]]; words[0] {
 		case "program":
-			program(&job{name: words[1]}, words[2], words[3], words[4], words[5], words[6])
+			(&job{name: words[1]}).program(words[2], words[3], words[4], words[5], words[6])
 			return
 		case "check":
 			if grant := j.grant.Load(); grant != nil && grant.Err() == nil {

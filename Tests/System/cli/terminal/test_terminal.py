@@ -1,5 +1,6 @@
 """Plays each scene on a pseudo-terminal, with flock and with `latchctl run`, and compares the results."""
 import contextlib
+import warnings
 from pathlib import Path
 
 import pytest
@@ -64,7 +65,7 @@ def compare(scene, nodes, name, brief=5):
     except TooSlow:
         if 3 * brief >= PATIENCE:
             raise
-        print(f"{name} is repeated, because a TTL of {brief} s was too short", flush=True)
+        warnings.warn(f"{scene.name} is repeated, because a TTL of {brief} s was too short", stacklevel=2)
         compare(scene, nodes, name, 3 * brief)
         return
     assert found == expected, scene.line

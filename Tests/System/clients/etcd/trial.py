@@ -74,7 +74,7 @@ def without_elections(servers, work, planned=0, start_over=lambda: None):
             start_over()
             if sum(server.term() for server in servers) <= before + planned:
                 raise
-            warnings.warn(f"repeated, because of an unplanned election: {error!r}", stacklevel=1)
+            warnings.warn(f"a test is repeated, because of an unplanned election: {error!r}", stacklevel=2)
     return work()
 
 
@@ -99,7 +99,7 @@ def in_time(attempt):
     for seconds in (2, 6):
         if found := attempt(seconds):
             return found
-        print(f"{attempt.__name__} is repeated, because {seconds} s were too short", flush=True)
+        warnings.warn(f"{attempt.__name__} is repeated, because {seconds} s were too short", stacklevel=2)
     found = attempt(18)
     assert found, f"{attempt.__name__} was never in time"
     return found

@@ -4,11 +4,12 @@ import os
 import pathlib
 import re
 import shlex
+import signal
 import subprocess
 import zipfile
 
 import pytest
-from harness import ROOT, expect, steady_nodes, tools
+from harness import PATIENCE, ROOT, expect, steady_nodes, tools, until
 
 MODULE = "example.com/latchd"
 PACKAGE = ROOT / "Clients" / "go"
@@ -96,6 +97,24 @@ def flags(pytestconfig):
 
 def test_the_manuals_program_runs_with_debians_packages(nodes, flags, tmp_path):
     follow_manual(nodes, "debian-go", tmp_path / "debian", GOFLAGS=flags)
+
+
+def test_the_manuals_program_ends_its_work_and_releases_at_a_signal(nodes, module, flags, stack, tmp_path):
+    assert PROGRAM.count("return err\n") == 1
+    (tmp_path / "main.go").write_text(PROGRAM.replace("return err\n", '<-ctx.Done(); fmt.Println("the work has ended"); return err\n'))
+    shell(f'go build {flags} -o "$WORK/report" "$WORK/main.go"', module, WORK=str(tmp_path))
+    log = tmp_path / "log"
+    for number in signal.SIGINT, signal.SIGTERM:
+        with log.open("w") as output:
+            program = stack.enter_context(subprocess.Popen([tmp_path / "report"], env=nodes.environment(), stdout=output))
+        stack.callback(program.kill)
+        token = until("a token", PATIENCE, lambda: re.search(r"token (\d+)\n", log.read_text()))[1]
+        program.send_signal(number)
+        assert program.wait(PATIENCE) == 1, number
+        assert log.read_text().endswith("the work has ended\n"), number
+        terms = nodes.read("LatchService/History", latch={"namespace": "default", "name": "report"})["terms"]
+        (term,) = (one for one in terms if one["fencingToken"] == token)
+        assert "ended" in term and term["ended"]["cause"] != "CAUSE_EXPIRED", number
 
 
 def test_package(nodes, module, flags):

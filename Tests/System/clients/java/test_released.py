@@ -1,6 +1,6 @@
 """The Java library still has the public API of each release.
 
-    python3 -m clients.java.test_released    in Tests/System, prints its API
+    PYTHONPATH=Tests/System .build/python-system/bin/python -m clients.java.test_released    prints its API
 
 released.txt has the printed facts of all releases, and never loses a line. An addition only adds facts. A new abstract
 method or a new constant of an enum is no such addition: a program's class or `switch` would no longer compile.
