@@ -1,4 +1,5 @@
 import ClusterSharing
+import Foundation
 import NIOCore
 import NIOPosix
 import Sockets
@@ -51,6 +52,35 @@ struct NodeLinkTests {
             #expect(try await hasWaited.get())
             for link in links { try await link.get().close() }
         }
+    }
+
+    @Test("it survives a stall of its own thread that is longer than its limit")
+    func stalledThread() async throws {
+        try await ScriptedNode.with { _, client in
+            var settings = NodeTransport.Settings()
+            (settings.thread, settings.connectTimeout) = (Self.thread, .seconds(5))
+            let attempt = try await Self.thread.loop.submit { [settings] in
+                defer { Self.thread.loop.execute { Thread.sleep(forTimeInterval: 5.1) } }
+                return NodeLink.connect(to: client.endpoints[0], settings).link
+            }.get()
+            try await attempt.get().close()
+        }
+    }
+
+    @Test("its error names a name server that does not answer")
+    func silentLookUp() async throws {
+        let silence = DispatchGroup()
+        silence.enter()
+        defer { silence.leave() }
+        var settings = NodeTransport.Settings()
+        settings.connectTimeout = .milliseconds(10)
+        settings.names = HostNames { _ in
+            silence.wait()
+            return .success([])
+        }
+        let attempt = NodeLink.connect(to: try #require(Endpoint("node.test:1")), settings)
+        let error = await #expect(throws: NotConnected.self) { try await attempt.link.get() }
+        #expect(error?.description.contains("no name server answers") == true)
     }
 
     private static let thread = LibraryThread()

@@ -55,7 +55,7 @@ final class ConnectQueue: NIOEventLoopMetricsDelegate {
     private let state: Mutex<State> = Mutex(State())
     private let waker: DispatchQueue = DispatchQueue(label: "latchd.connects")
 
-    /// Lets `turn` succeed when a connection may begin. One that has failed meanwhile takes no room.
+    /// Lets `turn` succeed when a connection may begin. One that has failed takes no room.
     func add(_ turn: EventLoopPromise<Void>) {
         turn.futureResult.eventLoop.execute {
             turn.futureResult.whenSuccess { self.state.withLock { $0.begun += 1 } }

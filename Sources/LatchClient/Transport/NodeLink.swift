@@ -112,7 +112,8 @@ final class NodeLink: Sendable {
         credentials
             .flatMap { credentials in
                 let bootstrap: ClientBootstrap = ClientBootstrap(group: loop)
-                    .connectTimeout(.milliseconds(milliseconds(limit)))
+                    // The timer below ends the attempt long before.
+                    .connectTimeout(.milliseconds(milliseconds(limit * 8)))
                     .channelOption(.tcpOption(.tcp_nodelay), value: 1)
                     .channelInitializer { channel in
                         channel.eventLoop.makeCompletedFuture {
@@ -124,15 +125,18 @@ final class NodeLink: Sendable {
             }
             .whenFailure { made.fail(NotConnected($0)) }
         // A paused process accepts connections but sends nothing. The time counts in steps, so the
-        // lateness of this thread is not held against the node.
-        let step: Duration = settings.connectTimeout / 8
+        // lateness of a library thread is not held against the node. The program may block others.
+        let steps: Int = settings.thread == nil ? 1 : 8
+        let step: Duration = settings.connectTimeout / steps
         let waited: NIOLoopBoundBox<Duration> = NIOLoopBoundBox(.zero, eventLoop: loop)
         let pause: TimeAmount = TimeAmount(step)
         let timer: RepeatedTask = loop.scheduleRepeatedTask(initialDelay: pause, delay: pause) {
             _ in
             waited.value += step
             // A longer limit lasts only while the renewals are slow.
-            if waited.value >= step * 8, waited.value >= min(limit, settings.roundTrip() * 4) {
+            if waited.value >= step * steps, waited.value >= min(limit, settings.roundTrip() * 4) {
+                // The error of an open look-up says more.
+                resolver.cancelQueries()
                 made.fail(ChannelError.connectTimeout(TimeAmount(waited.value)))
             }
         }
