@@ -7,6 +7,8 @@ unexport LATCH_QUICK
 
 FORMAT := --configuration .swift-format
 SWIFT_FILES = find Package.swift Sources Tests -name '*.swift' -not -path '*/Generated/*'
+# Without the last packages some tests run on loopback, and say so.
+SETUP_ALL := .ci/setup clients && .ci/setup java && .ci/setup etcd-short && { .ci/setup lan-short || true; }
 # With a folder after it, this runs all system tests there.
 FULL := Tests/System/pytest --full -v Tests/System
 # The first call makes the virtual environment, as the user.
@@ -48,11 +50,11 @@ test: setup ## The unit tests, real failovers, Atomix and the README; ONLY=Pause
 	@.ci/test first $(TEST_FLAGS)
 
 test-all: setup ## Also all other tests with real nodes and all libraries, in their short forms
-	@.ci/setup clients
+	@$(SETUP_ALL)
 	@.ci/test $(TIER) $(TEST_FLAGS)
 
 verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds, the model, the budget; edits nothing
-	@.ci/setup clients
+	@$(SETUP_ALL)
 	@.ci/setup counts
 	@.ci/setup model
 	@LATCH_LONG=1 .ci/test verify $(TEST_FLAGS)

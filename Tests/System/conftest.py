@@ -118,6 +118,7 @@ def run_isolated(item, before=lambda config: None, as_root=False, if_allowed=Fal
             raise
         if results.exists():
             item.user_properties += [(one.get("name"), one.get("value")) for one in ElementTree.parse(results).iter("property")]
+            assert "<skipped" not in results.read_text(), "the isolated test was skipped"
     if process.returncode:
         pytest.fail(f"the isolated test ended with status {process.returncode}", pytrace=False)
 

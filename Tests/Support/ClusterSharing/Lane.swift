@@ -2,7 +2,7 @@ import Foundation
 package import Testing
 
 /// Limits how many tests run at once, so that they do not overrun two cores. Every suite with real
-/// processes or clients is in one lane. A test that runs for five minutes ends the process.
+/// clusters or clients is in one lane. A test that runs for five minutes ends the process.
 package struct Lane: SuiteTrait, TestTrait, TestScoping {
     private actor Places {
         private var free: Int
