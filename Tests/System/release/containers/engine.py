@@ -1,10 +1,9 @@
 """A container engine for the tests of this folder: the running one, or else a temporary podman."""
-import hashlib, os, re, resource, subprocess, sys, tempfile, time
+import hashlib, os, re, resource, subprocess, tempfile, time
 from pathlib import Path
 
-from harness import until
+from harness import ROOT, Failure, until
 
-ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", "..", ".."))
 DOCKERFILE = Path(ROOT, "Dockerfile").read_text()
 HELPERS = "/usr/lib/podman"
 # A bridge takes the lowest MAC address of its ports, unless it has one of its own. Debian 12's netavark gives it none.
@@ -26,7 +25,7 @@ def run(*command, may_fail=False, text=None, **added):
     if done.returncode == 0:
         return done.stdout.strip()
     if not may_fail:
-        sys.exit(f"FAILED with {done.returncode}: {' '.join(command)}\n{done.stdout}{done.stderr}")
+        raise Failure(f"status {done.returncode}: {' '.join(command)}\n{done.stdout}{done.stderr}")
 
 
 def docker(*arguments, **options):
@@ -111,7 +110,7 @@ runroot = "{self.folder}/run"
                 ["podman", "system", "service", "--time=0", f"unix://{self.folder}/socket"], stdout=log, stderr=log)
         while not os.path.exists(f"{self.folder}/socket"):
             if self.service.poll() is not None:
-                sys.exit("FAILED: podman does not run here\n" + open(f"{self.folder}/service.log").read())
+                raise Failure("podman does not run here\n" + open(f"{self.folder}/service.log").read())
             time.sleep(0.1)
         print("engine:", run("podman", "--version"))
 

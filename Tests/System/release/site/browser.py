@@ -1,5 +1,7 @@
 """Headless Chromium, driven through its debugging pipe: no library, and no port that others could use."""
-import base64, fcntl, json, os, select, shutil, subprocess, sys, tempfile, time
+import base64, fcntl, json, os, select, shutil, subprocess, tempfile, time
+
+from harness import Failure
 
 
 class Browser:
@@ -50,17 +52,17 @@ class Browser:
                 self.errors.append(details.get("exception", {}).get("description") or details["text"])
             if answer.get("id") == self.count:
                 if "error" in answer:
-                    sys.exit(f"FAILED: chromium refuses {method}: {answer['error']}")
+                    raise Failure(f"chromium refuses {method}: {answer['error']}")
                 return answer["result"]
 
     def read(self):
         end = time.monotonic() + 60
         while b"\0" not in self.pending:
             if not select.select([self.into], [], [], max(end - time.monotonic(), 0))[0]:
-                sys.exit("FAILED: chromium does not answer")
+                raise Failure("chromium does not answer")
             part = os.read(self.into, 1 << 20)
             if not part:
-                sys.exit("FAILED: chromium ended")
+                raise Failure("chromium ended")
             self.pending += part
         message, _, self.pending = self.pending.partition(b"\0")
         return json.loads(message)
@@ -94,7 +96,7 @@ class Tab:
         """Returns the value of the expression. Waits for a promise."""
         answer = self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
         if "exceptionDetails" in answer:
-            sys.exit(f"FAILED: {script}: {answer['exceptionDetails']}")
+            raise Failure(f"{script}: {answer['exceptionDetails']}")
         return answer["result"].get("value")
 
     def text(self, selector):
