@@ -140,7 +140,7 @@ chaos: release ## Real nodes and clients, real faults, checked histories, for MI
 	@.ci/build -c release --product latchchaos
 	@.ci/build -c release --product latchworker
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
-	$(FULL)/faults/holders -s -m full --bin=.build/release --round-minutes=$$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
+	$(FULL)/faults/holders -s -k 'not ShortRound' --bin=.build/release --round-minutes=$$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
 
 lan: release ## Holders on a LAN whose machines fail, and the runbooks; LAN='-k runbooks' selects
 	@.ci/build -c release --product latchworker
