@@ -118,7 +118,8 @@ final class ScriptedLeases: Sendable {
 
     /// Reports the losses after `known` on every WatchLease stream, and waits for one to exist.
     func tellWatches(after known: UInt64 = 0) async throws {
-        try await until("a watch is open") { !seen.watches.isEmpty }
+        // A new watch reports the losses by itself, and that may cancel the caller.
+        try await Task { try await until("a watch is open") { !seen.watches.isEmpty } }.value
         let news = seen.news(of: 1, after: known)
         for call in seen.watches { call.loop.execute { ScriptedNode.send(news, on: call) } }
     }
