@@ -11,7 +11,7 @@ from typing import Any
 
 from .asking import call, decoded, get, post
 from .servers import ROOT, Host, Servers
-from .waiting import IS_LONG, NoAnswer, expect, until
+from .waiting import IS_LONG, NoAnswer, must, until
 
 # Raft's times for a test beside other work: a node that waits for a processor causes no election.
 CALM_RAFT = "raft: {heartbeat: 200ms, election_timeout: 1600ms..2400ms}\n"
@@ -126,10 +126,7 @@ class Latchd(Servers):
 
     def run(self, program: str, *words: str) -> str:
         """Runs latchd or latchctl in the folder. It must succeed. Returns its output."""
-        done = subprocess.run([f"{self.programs}/{program}", *words], cwd=self.folder, env=self.environment(),
-                              capture_output=True, text=True, timeout=self.patience, check=False)
-        expect(f"{program} {' '.join(words)} succeeds:\n{done.stdout}{done.stderr}", done.returncode == 0)
-        return done.stdout
+        return must(f"{self.programs}/{program}", *words, cwd=self.folder, env=self.environment(), timeout=self.patience)
 
     def latchctl(self, *words: str) -> str:
         return self.run("latchctl", *words, "--timeout", "30s")

@@ -13,17 +13,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from .relay import in_thread
-from .waiting import Failure, expect
+from .waiting import Failure, expect, must
 
 # The address of the program itself.
 SWITCH = "10.0.0.1"
-
-
-def must(*words: str, text: str = "") -> str:
-    """Runs a command with this input, and returns its output."""
-    done = subprocess.run(words, input=text, capture_output=True, text=True, check=False)
-    expect(f"{' '.join(words)}: {done.stderr.strip()}", done.returncode == 0)
-    return done.stdout
 
 
 def isolation(as_root: bool = False) -> list[str]:

@@ -1,8 +1,9 @@
-"""The one way to wait, and the one way to fail."""
+"""The one way to wait, to fail, and to run a command that must succeed."""
 import os
+import subprocess
 import time
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 # Debug builds on a busy machine are slow. No step depends on this time.
 PATIENCE = 60
@@ -28,6 +29,15 @@ def expect(what: str, is_so: object) -> None:
     __tracebackhide__ = True
     if not is_so:
         raise Failure(what)
+
+
+def must(*words: object, text: str = "", code: int = 0, stderr: int = subprocess.PIPE, **options: Any) -> str:
+    """Runs a command with this input, and returns its output. With another exit `code` than 0, its errors follow."""
+    command = list(map(str, words))
+    done = subprocess.run(command, input=text, stdout=subprocess.PIPE, stderr=stderr, text=True, check=False, **options)
+    both = done.stdout + (done.stderr or "")
+    expect(f"{' '.join(command)} exits with {code}, not {done.returncode}:\n{both}", done.returncode == code)
+    return both if code else done.stdout
 
 
 def until(what: str, seconds: float, check: Callable[[], Value | None]) -> Value:

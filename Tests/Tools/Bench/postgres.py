@@ -5,8 +5,7 @@ import os
 import shutil
 import subprocess
 
-from harness import Servers, expect
-from harness.network import must
+from harness import Servers, expect, must
 
 
 class Postgres(Servers):

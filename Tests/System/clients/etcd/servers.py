@@ -1,9 +1,8 @@
 """A cluster of etcd or latchd as the checks see it: through etcd's API."""
-import subprocess
 from pathlib import Path
 
 import grpc
-from harness import NODES, Etcd, Latchd, NoAnswer, until
+from harness import NODES, Etcd, Latchd, NoAnswer, must, until
 
 from .wire import PATIENCE, Client, outcome
 
@@ -51,9 +50,6 @@ class Server:
     def connect(self, node, who="app", metadata=()):
         return Client(self.address(node), self.certificate(who), metadata)
 
-    def make_certificates(self, *words):
-        subprocess.run([self.programs / "latchctl", "cert", *words], cwd=self.folder, check=True, capture_output=True)
-
     def term(self):
         """The highest Raft term of the running nodes."""
         def ask(node):
@@ -91,8 +87,4 @@ class Server:
 
     def ask(self, *words, code=0):
         """Runs latchctl to its end, and returns its output."""
-        done = subprocess.run(
-            [self.latchctl, "--timeout", f"{PATIENCE}s", *words], env=self.environment(), capture_output=True,
-            text=True, timeout=2 * PATIENCE, check=False)
-        assert done.returncode == code, f"latchctl {words} ends with {done.returncode}: {done.stdout}{done.stderr}"
-        return done.stdout + (done.stderr if code else "")
+        return must(self.latchctl, "--timeout", f"{PATIENCE}s", *words, code=code, env=self.environment(), timeout=2 * PATIENCE)

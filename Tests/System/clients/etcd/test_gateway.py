@@ -170,7 +170,7 @@ def test_gateway_rights(t):
     body, stranger = {"key": text(t.key)}, Plain(t, who=None)
     equal(stranger.ask("/health", None)["health"], "true")
     equal(stranger.ask("kv/range", body, 401)["code"], 16)
-    t.server.make_certificates("client", "gateway")
+    t.server.run("latchctl", "cert", "client", "gateway")
     equal(Plain(t, "gateway").ask("kv/range", body, 403)["message"], "etcdserver: permission denied")
     for version in ("--http1.1", "--http2"):
         equal(json.loads(*curl(t, "kv/range", body, version, "-H", "Origin: https://a.example").finish())["code"], 7)

@@ -9,7 +9,7 @@ NO_LEASE = ("NOT_FOUND", "etcdserver: requested lease not found")
 
 def newcomer(t, who, *rules):
     """Returns a client with a new certificate and these rules: pairs of a right and a name."""
-    t.server.make_certificates("client", who)
+    t.server.run("latchctl", "cert", "client", who)
     for right, name in rules:
         t.server.ask("access", "allow", who, right, name, "--namespace", NAMESPACE)
     return t.client(2, who=who)

@@ -9,7 +9,7 @@ import subprocess
 import zipfile
 
 import pytest
-from harness import PATIENCE, ROOT, expect, steady_nodes, tools, until
+from harness import PATIENCE, ROOT, expect, must, steady_nodes, tools, until
 
 MODULE = "example.com/latchd"
 PACKAGE = ROOT / "Clients" / "go"
@@ -20,10 +20,7 @@ PROGRAM = re.search(r"(?s)```go\n(.*?)```", MANUAL)[1]
 def shell(command, folder, **variables):
     environment = {key: value for key, value in os.environ.items() if not key.startswith(("GOPRIVATE", "GONO"))}
     environment |= {"LATCHD": str(ROOT), "GO111MODULE": "on", "GOFLAGS": "", "GOPROXY": "off", "GOWORK": "off"}
-    done = subprocess.run(["sh", "-ec", command], cwd=folder, env=environment | variables,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900, check=False)
-    expect(f"{command} succeeds:\n{done.stdout}", done.returncode == 0)
-    return done.stdout
+    return must("sh", "-ec", command, cwd=folder, env=environment | variables, stderr=subprocess.STDOUT, timeout=900)
 
 
 def follow_manual(nodes, word, folder, **variables):

@@ -6,13 +6,12 @@ import pathlib
 import re
 import shutil
 import signal
-import subprocess
 import tempfile
 import threading
 from unittest import mock
 
 import latchd
-from harness import PATIENCE, ROOT, until
+from harness import PATIENCE, ROOT, must, until
 
 from .patient import RENEWED
 from .real import Case
@@ -153,8 +152,7 @@ class Threads(Case):
     def test_a_certificate_of_another_authority_is_denied_at_once(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
         shutil.copy(self.nodes.file(1), folder)
-        subprocess.run([f"{self.nodes.programs}/latchctl", "cert", "cluster", "node1.yaml"], cwd=folder, check=True,
-                       capture_output=True)
+        must(f"{self.nodes.programs}/latchctl", "cert", "cluster", "node1.yaml", cwd=folder)
         with latchd.Client(tls=f"{folder}/admin", call_timeout=600) as client:
             self.assertRaisesRegex(latchd.Denied, "certificate", client.latch, self.name)
 

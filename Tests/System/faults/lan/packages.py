@@ -5,8 +5,7 @@ import os
 import shutil
 import subprocess
 
-from harness import RELEASES, ROOT, tools
-from harness.network import must
+from harness import RELEASES, ROOT, must, tools
 
 FLOOD = f"{ROOT}/.build/lockload"
 # Each of these folders gets one Debian package. The first also gets the logs of the runbooks.

@@ -10,8 +10,7 @@ import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import PATIENCE, NoAnswer, expect, get, until
-from harness.network import must
+from harness import PATIENCE, NoAnswer, expect, get, must, until
 
 from . import pages
 from .hosts import ADDRESSES, Host, boot, control_groups, keep_up

@@ -4,15 +4,11 @@ import subprocess
 import sys
 
 import pytest
-from harness import ROOT
+from harness import ROOT, must
 
 pytestmark = pytest.mark.full
 UBUNTU_22_04 = {"libc6": "2.35", "libgcc-s1": "12", "libstdc++6": "12", "libnghttp2-14": "1.43.0",
                 "libsqlite3-0": "3.37.2", "libssl3": "3.0.2", "zlib1g": "1:1.2.11"}
-
-
-def run(*words, **options):
-    return subprocess.run(words, stdout=subprocess.PIPE, text=True, check=True, **options).stdout
 
 
 def at_least(version, wanted):
@@ -23,22 +19,22 @@ def at_least(version, wanted):
 def package(dist, work):
     """It is extracted into `work`."""
     file, = dist.glob("*.deb")
-    run("dpkg-deb", "--extract", file, work)
+    must("dpkg-deb", "--extract", file, work)
     return file
 
 
 def test_the_programs_need_no_library_and_get_a_random_address(archive):
     for name in ("latchd", "latchctl"):
-        headers = run("readelf", "--program-headers", "--dynamic", archive / "bin" / name)
+        headers = must("readelf", "--program-headers", "--dynamic", archive / "bin" / name)
         assert not re.search("INTERP|NEEDED|RWE", headers) and "PIE" in headers, headers
 
 
 def test_the_package_suits_ubuntu_22_04_and_demands_all_calls_of_libnghttp2(package, work):
-    demands = dict(re.findall(r"((?:lib|zlib)[^ ,]+)(?: \(>= ([^)]+)\))?", run("dpkg-deb", "--field", package, "Depends")))
+    demands = dict(re.findall(r"((?:lib|zlib)[^ ,]+)(?: \(>= ([^)]+)\))?", must("dpkg-deb", "--field", package, "Depends")))
     for name, version in demands.items():
         assert at_least(UBUNTU_22_04[name], version or "0"), f"{name} {version}"
-    since = dict(re.findall(r"(\w+)@Base (\S+)", run("dpkg-query", "--control-show", "libnghttp2-14", "symbols")))
-    calls = re.findall(r" U (nghttp2_\w+)", run("nm", "-Du", work / "usr/bin/latchd"))
+    since = dict(re.findall(r"(\w+)@Base (\S+)", must("dpkg-query", "--control-show", "libnghttp2-14", "symbols")))
+    calls = re.findall(r" U (nghttp2_\w+)", must("nm", "-Du", work / "usr/bin/latchd"))
     assert calls
     for call in calls:
         assert at_least(demands["libnghttp2-14"], since[call]), call
@@ -69,7 +65,7 @@ def test_each_linked_library_needs_its_licence(archive, work):
 
 
 def test_a_user_can_link_the_programs_again(dist, archive, work):
-    run("tar", "-C", work, "--strip-components=1", "-xf", *dist.glob("*-objects-*"))
+    must("tar", "-C", work, "--strip-components=1", "-xf", *dist.glob("*-objects-*"))
     for name in ("latchd", "latchctl"):
-        run("ld.lld", f"@{name}.link", cwd=work)
-        assert run(work / name, "--help") == run(archive / "bin" / name, "--help")
+        must("ld.lld", f"@{name}.link", cwd=work)
+        assert must(work / name, "--help") == must(archive / "bin" / name, "--help")

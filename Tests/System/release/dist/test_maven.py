@@ -8,7 +8,7 @@ import subprocess
 import zipfile
 
 import pytest
-from harness import ROOT
+from harness import ROOT, must
 
 pytestmark = pytest.mark.full
 LIBRARY = ROOT / "Clients/java"
@@ -33,10 +33,8 @@ def block(language, heading=""):
 
 
 def shell(script, folder):
-    done = subprocess.run(["bash", "-ec", f'mvn() {{ "$0" "$@"; }}\n{script}', LIBRARY / "debian-mvn"], cwd=folder,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=600, check=False)
-    assert done.returncode == 0, f"{script}\n{done.stdout}"
-    return done.stdout
+    return must("bash", "-ec", f'mvn() {{ "$0" "$@"; }}\n{script}', LIBRARY / "debian-mvn", cwd=folder,
+                stderr=subprocess.STDOUT, timeout=600)
 
 
 def test_the_jar_has_the_classes_of_its_sources_for_java_17(dist):

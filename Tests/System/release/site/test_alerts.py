@@ -8,7 +8,7 @@ Only in a copy, scrapes come every second and `for` is short.
 import json, re, subprocess, urllib.parse
 
 import pytest
-from harness import ROOT, Latchd, expect, get, until
+from harness import ROOT, Latchd, expect, get, must, until
 from harness import free_ports
 
 pytestmark = pytest.mark.full
@@ -20,11 +20,6 @@ VIOLATIONS = [("backup", "hung"), (MISSED, "late"), ("scheduler", "vacant")]
 def text_of(name):
     with open(f"{MONITORING}/{name}") as file:
         return file.read()
-
-
-def promtool(*words, **more):
-    done = subprocess.run(["promtool", *words], cwd=MONITORING, capture_output=True, text=True, **more)
-    expect(f"promtool {' '.join(words)}: {done.stdout}{done.stderr}", done.returncode == 0)
 
 
 class Prometheus:
@@ -93,18 +88,9 @@ def provoke_everything(cluster):
     for name, participant in [("a", "a-1"), ("a", "a-2"), ("a", "a-3")]:
         cluster.hold(name, participant)
     cluster.clients["a-1"].kill()
-    tool = [f"{cluster.programs}/latchctl"]
-
-    def line():
-        done = subprocess.run([*tool, "get", "a", "--json", "--endpoints", cluster.endpoints],
-                              env=cluster.environment(), capture_output=True, text=True)
-        return done.stdout
-
-    until("the takeover", 20, lambda: re.search(r'"holder" ?: ?"a-2"', line()))
-    done = subprocess.run([*tool, "evict", "a", "a-2", "--force", "--endpoints", cluster.endpoints],
-                          env=cluster.environment(), capture_output=True, text=True)
-    expect(f"the eviction: {done.stdout}{done.stderr}", done.returncode == 0)
-    subprocess.run([*tool, "get", "no-such"], env=cluster.environment(), capture_output=True)
+    until("the takeover", 20, lambda: re.search(r'"holder" ?: ?"a-2"', cluster.latchctl("get", "a", "--json")))
+    cluster.latchctl("evict", "a", "a-2", "--force")
+    subprocess.run(["latchctl", "get", "no-such"], env=cluster.environment(), capture_output=True)
 
 
 def violate_jobs(cluster):
@@ -149,15 +135,14 @@ def prometheus(cluster, tmp_path, stack):
 
 
 def test_promtool_accepts_the_configuration():
-    promtool("check", "config", "--syntax-only", "prometheus.yaml")
+    must("promtool", "check", "config", "--syntax-only", "prometheus.yaml", cwd=MONITORING)
 
 
 def test_alerts_fire_and_end_while_nodes_are_killed(cluster, prometheus):
     until("scrapes", 20, lambda: prometheus.values('up{job="latchd"}') == ["1"] * 3)
     provoke_everything(cluster)
     until("the alert for no backup", 30, lambda: ("LatchdBackupOld", None) in prometheus.firing())
-    subprocess.run([f"{cluster.programs}/latchctl", "backup", f"{cluster.folder}/copy.latch", "--endpoints", cluster.endpoints],
-                   env=cluster.environment(), stdout=subprocess.DEVNULL, check=True)
+    cluster.latchctl("backup", "copy.latch")
     until("its end", 30, lambda: ("LatchdBackupOld", None) not in prometheus.firing())
     expect(f"no alert on a cluster that is well: {prometheus.firing()}", not prometheus.firing())
 
@@ -176,7 +161,7 @@ def test_alerts_fire_and_end_while_nodes_are_killed(cluster, prometheus):
     until(f"{VIOLATIONS}", 60, lambda: [one[:2] for one in prometheus.violations()] == VIOLATIONS)
     violations = prometheus.violations()
     for n in (second, last):
-        promtool("check", "metrics", input=cluster.page(n, "metrics"))
+        must("promtool", "check", "metrics", text=cluster.page(n, "metrics"))
     for expression, name in expressions(prometheus).items():
         until(f"a number for {name}: {expression}", 40, lambda: prometheus.values(expression))
     expect("all rules are still evaluated", expressions(prometheus))

@@ -7,7 +7,7 @@ import json, re, subprocess
 from urllib.parse import quote
 
 import pytest
-from harness import Latchd, expect, until
+from harness import Latchd, expect, must, until
 
 from .browser import Browser
 
@@ -54,9 +54,7 @@ class Story:
         return tab.texts("#lanes .latch .name")
 
     def latchctl(self, verb, *words, code=0):
-        done = subprocess.run([f"{self.cluster.programs}/latchctl", verb, *words], env=self.cluster.environment(),
-                              capture_output=True, text=True, timeout=30, check=False)
-        expect(f"latchctl {verb} ends with {code}: {done.stderr}", done.returncode == code)
+        must(f"{self.cluster.programs}/latchctl", verb, *words, code=code, env=self.cluster.environment(), timeout=30)
 
     def visit(self, n, address, check):
         """Opens an address in a new tab, as the reader of a ticket does, and waits until `check` passes."""

@@ -11,7 +11,7 @@ import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
-from harness import ROOT, expect, tools
+from harness import ROOT, expect, must, tools
 
 WORK = Path(__file__).resolve().with_name("work")
 GO = ROOT / "Clients" / "go" / "debian-go"
@@ -40,11 +40,6 @@ class Program:
     has_library: bool = True
 
 
-def run(*command, folder):
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
-    expect(f"the program in {folder} builds:\n{done.stdout}{done.stderr}", done.returncode == 0)
-
-
 def archive(commit, *paths):
     done = subprocess.run(["git", "archive", commit, *paths], cwd=ROOT, capture_output=True, check=False)
     expect(f"this clone has commit {commit}. In a shallow clone: git fetch --unshallow", done.returncode == 0)
@@ -64,7 +59,7 @@ def unpack(commit, tree, *paths):
 def build_java(folder):
     tools.java_worker()
     tools.install("spring")
-    run("javac", "-proc:none", "-cp", JARS, *folder.glob("*.java"), folder=folder)
+    must("javac", "-proc:none", "-cp", JARS, *folder.glob("*.java"), cwd=folder)
 
 
 def build_swift(folder, products, *more):
@@ -76,16 +71,16 @@ def build_swift(folder, products, *more):
                  if one["moduleName"] == "ReleasedAPI")
     flags = [word for before, word in zip(["", *words], words) if word == "-static-stdlib" or "-Xcc" in (before, word)]
     (folder / "objects").write_text(re.sub(r".*/(latchctl|C(Latch)?Program)\.build/.*\n", "", objects.read_text()))
-    run("swiftc", "-swift-version", "6", "-wmo", "-I", products / "Modules", *flags, *folder.glob("*.swift"),
-        *more, "@objects", "-Xlinker", "--strip-debug", "-o", "program", folder=folder)
+    must("swiftc", "-swift-version", "6", "-wmo", "-I", products / "Modules", *flags, *folder.glob("*.swift"),
+         *more, "@objects", "-Xlinker", "--strip-debug", "-o", "program", cwd=folder)
 
 
 def build_go_example(folder, has_library):
     if not has_library:
         # Debian's package protoc-gen-go would remove the etcd packages that the benchmark needs.
         for generator in ("protobuf/cmd/protoc-gen-go", "grpc/cmd/protoc-gen-go-grpc"):
-            run(GO, "build", f"google.golang.org/{generator}", folder=folder)
-    run("sh", "-c", 'PATH="$PWD:$PATH" ./run --build', folder=folder)
+            must(GO, "build", f"google.golang.org/{generator}", cwd=folder)
+    must("sh", "-c", 'PATH="$PWD:$PATH" ./run --build', cwd=folder)
 
 
 def framed(file, lines):
@@ -169,7 +164,7 @@ class Release:
             whole = text if text.startswith("package") else GO_TEST + text
             folder, kind, verb = self.save(name, "program_test.go", whole), "check", ["test", "-c"]
         yield Program(name, "go", text, kind, [folder / "program"], re.search(r'(?:Acquire|WithLatch)\(.*?"(.+?)"', text)[1],
-                      lambda: run(GO, *verb, "-o", "program", ".", folder=folder))
+                      lambda: must(GO, *verb, "-o", "program", ".", cwd=folder))
 
     def in_java(self, name, text):
         whole = re.search(r"(?m)^(?:public )?class (\w+)", text)

@@ -1,9 +1,8 @@
 """A cluster whose nodes run the released ("old") or this ("new") latchd."""
 import json
 import os
-import subprocess
 
-from harness import Failure, Latchd, expect, until
+from harness import Failure, Latchd, expect, must, until
 
 KINDS = ("old", "new")
 # Debug builds on a busy machine are slow. No step depends on this time.
@@ -32,20 +31,14 @@ class MixedCluster(Latchd):
 
     def latchctl(self, kind, *words, code=0):
         """Runs a latchctl to its end, and returns its output."""
-        return self.finish(self.command(kind, *words), code)
+        return must(*self.command(kind, *words), code=code, timeout=PATIENCE)
 
     def ask(self, kind, *words):
         return json.loads(self.latchctl(kind, *words, "--json"))
 
     def latchd(self, kind, *words, code=0):
         """Runs a latchd that ends by itself, and returns its output."""
-        return self.finish([f"{self.folders[kind]}/latchd", *words], code)
-
-    def finish(self, command, code):
-        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
-        expect(f"{' '.join(command)} exits with {code}, not {done.returncode}:\n{done.stdout}{done.stderr}",
-               done.returncode == code)
-        return done.stdout if code == 0 else done.stdout + done.stderr
+        return must(f"{self.folders[kind]}/latchd", *words, code=code, timeout=PATIENCE)
 
     def halt(self, n):
         code, _ = self.stop(n)

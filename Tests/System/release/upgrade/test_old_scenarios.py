@@ -11,9 +11,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import RELEASES, ROOT
+from harness import RELEASES, ROOT, must
 
-from .catalogue import build_swift, run, texts, unpack
+from .catalogue import build_swift, texts, unpack
 
 pytestmark = pytest.mark.full
 SCRIPT = "Tests/Tools/Clients/scenarios.py"
@@ -29,10 +29,10 @@ def build_worker(runner: str, tree: Path, python: str, products: Path) -> str:
     tools = tree / "Tests/Tools"
     if runner == "go":
         words = [tree / "go-worker"]
-        run(tools / "Clients/go/build", *words, folder=tree)
+        must(tools / "Clients/go/build", *words, cwd=tree)
     elif runner == "java":
         words = [tools / "Workers/java-worker"]
-        run(tools / "Clients/java/build", folder=tree)
+        must(tools / "Clients/java/build", cwd=tree)
     elif runner == "swift":
         words = [tools / "Workers/latchworker/program"]
         build_swift(words[0].parent, products)
