@@ -1,13 +1,11 @@
 """A shell and calls in JSON, for the tests of latchctl."""
-import json
 import os
 import signal
 import subprocess
 import time
-import urllib.error
-import urllib.request
 
-from harness import OPENER, PATIENCE, expect, until
+from harness import PATIENCE, expect, until
+from harness.asking import ask
 
 
 class Stage:
@@ -53,18 +51,7 @@ class Stage:
         until(f"the file {name}", PATIENCE, (self.folder / name).exists)
 
     def call(self, method, status=200, **fields):
-        """Makes a call such as "Cluster/Pause" in JSON, at the first node."""
-        request = urllib.request.Request(
-            f"http://{self.nodes.addresses[1]}/latchd.v1.{method}", json.dumps(fields).encode(),
-            {"Content-Type": "application/json"})
-        try:
-            response = OPENER.open(request, timeout=PATIENCE)
-        except urllib.error.HTTPError as error:
-            response = error
-        with response:
-            answer = json.load(response)
-        expect(f"{method} {fields} gives {response.status}, and not {status}: {answer}", response.status == status)
-        return answer
+        return ask(self.nodes.addresses[1], method, status, **fields)
 
     def join(self, name, participant="worker", namespace="default", **more):
         """Takes a latch or a place under a new lease of an hour. Returns the fields of its Release."""

@@ -10,7 +10,7 @@ import urllib.request
 from typing import Any
 
 from .protobuf import fields, framed
-from .waiting import NoAnswer
+from .waiting import PATIENCE, NoAnswer, expect
 
 GRPC_HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
 # It ignores the proxies of the environment.
@@ -37,16 +37,25 @@ def get(url: str, seconds: float = 3, certificate: str = "") -> tuple[int, str]:
         return 0, ""
 
 
-def post(url: str, body: object, certificate: str = "") -> tuple[int, Any]:
+def post(url: str, body: object, certificate: str = "", seconds: float = 15) -> tuple[int, Any]:
     """Makes a call in JSON. It reads the certificate again, which may have been rotated."""
     request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
     try:
-        with (new_opener(certificate) if certificate else OPENER).open(request, timeout=15) as answer:
+        with (new_opener(certificate) if certificate else OPENER).open(request, timeout=seconds) as answer:
             return answer.status, json.load(answer)
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
     except (OSError, http.client.HTTPException) as error:
         return 0, str(error)
+
+
+def ask(address: str, method: str, status: int = 200, **body: object) -> Any:
+    """Makes a call such as "Cluster/Pause" in JSON and plaintext. The answer must have this status."""
+    found, answer = post(f"http://{address}/latchd.v1.{method}", body, seconds=PATIENCE)
+    if not found:
+        raise ConnectionError(f"{method}: {answer}")
+    expect(f"{method} {body} gives {found}, and not {status}: {answer}", found == status)
+    return answer if status == 200 else json.loads(answer)
 
 
 def decoded(message: bytes) -> dict[int, Any]:

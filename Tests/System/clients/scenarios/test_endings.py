@@ -2,18 +2,15 @@
 
 A test is one column: what happens meanwhile. ../README.md has the rules that `Cell.faults` applies.
 """
-import json
 import resource
 import signal
 import sys
 import time
-import urllib.error
-import urllib.request
 from pathlib import Path
 
 import pytest
-from harness import PATIENCE, calm_nodes, expect, until
-from harness.asking import OPENER
+from harness import PATIENCE, Failure, calm_nodes, expect, until
+from harness.asking import ask
 from harness.team import LONG, WORKERS, Runner
 
 ENDINGS = ("return", "error", "panic", "cancel", "timeout", "sigint", "sigterm")
@@ -77,7 +74,7 @@ class Cell:
     def drain(self):
         try:
             self.table.ask("LatchService/Drain", latch=self.latch, fencingToken=self.term()["fencingToken"], drainMs=600_000, evict=True)
-        except urllib.error.HTTPError as refusal:
+        except Failure as refusal:
             expect(f"only the end of its term saves {self.name} from a drain: {refusal}", "ended" in self.term())
 
     def faults(self):
@@ -128,10 +125,7 @@ class Table:
         return self.workers[-1]
 
     def ask(self, method, **body):
-        request = urllib.request.Request(
-            f"http://{self.nodes.endpoints}/latchd.v1.{method}", json.dumps(body).encode(), {"content-type": "application/json"})
-        with OPENER.open(request, timeout=PATIENCE) as answer:
-            return json.load(answer)
+        return ask(self.nodes.endpoints, method, **body)
 
     def begin(self):
         """No lease begins while the processes start, because that takes all processors."""

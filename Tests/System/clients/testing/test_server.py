@@ -1,6 +1,4 @@
 """`latchd --dev` and `latchd.testing`."""
-import contextlib
-import http.client
 import json
 import os
 import pickle
@@ -10,6 +8,7 @@ import sys
 
 import latchd
 import pytest
+from harness.asking import ask
 from latchd.testing import Server
 
 
@@ -81,19 +80,13 @@ def test_the_node_leaves_no_file_and_ends_with_its_input(program, tmp_path, bloc
         assert node.wait(60) == 0
 
 
-def call(server, method, **request):
-    with contextlib.closing(http.client.HTTPConnection(server.endpoint, timeout=60)) as link:
-        link.request("POST", f"/latchd.v1.LatchService/{method}", json.dumps(request), {"Content-Type": "application/json"})
-        return json.load(link.getresponse())
-
-
 def test_the_first_lease_has_a_ticket_that_the_next_node_refuses(program):
     with Server(program) as server:
-        old = call(server, "GrantLease", ttlMs=600_000)["ticket"]
+        old = ask(server.endpoint, "LatchService/GrantLease", ttlMs=600_000)["ticket"]
     with Server(program) as server:
-        new = call(server, "GrantLease", ttlMs=600_000)["ticket"]
-        assert call(server, "RevokeLease", crashTicket=old)["code"] == "failed_precondition"
-        assert call(server, "RevokeLease", crashTicket=new) == {}
+        new = ask(server.endpoint, "LatchService/GrantLease", ttlMs=600_000)["ticket"]
+        assert ask(server.endpoint, "LatchService/RevokeLease", 400, crashTicket=old)["code"] == "failed_precondition"
+        assert ask(server.endpoint, "LatchService/RevokeLease", crashTicket=new) == {}
 
 
 def test_a_port_in_use_is_named(program):
