@@ -3,6 +3,7 @@ from .asking import OPENER, get
 from .etcd import Etcd
 from .free_ports import free_ports
 from .latchd import CALM_RAFT, RELEASED_BACKUP, Latchd, calm_nodes, steady_nodes
+from .manual import printed
 from .relay import Relay
 from .servers import NODES, RELEASES, ROOT, Servers
 from .waiting import IS_LONG, PATIENCE, Failure, NoAnswer, expect, must, until
@@ -11,5 +12,5 @@ from .zookeeper import ZooKeeper
 __all__ = [
     "CALM_RAFT", "IS_LONG", "NODES", "OPENER", "PATIENCE", "RELEASED_BACKUP", "RELEASES", "ROOT", "Etcd", "Failure",
     "Latchd", "NoAnswer", "Relay", "Servers", "ZooKeeper", "calm_nodes", "expect", "free_ports", "get", "must",
-    "steady_nodes", "until",
+    "printed", "steady_nodes", "until",
 ]

@@ -9,12 +9,12 @@ import subprocess
 import zipfile
 
 import pytest
-from harness import PATIENCE, ROOT, expect, must, steady_nodes, tools, until
+from harness import PATIENCE, ROOT, expect, must, printed, steady_nodes, tools, until
 
 MODULE = "example.com/latchd"
 PACKAGE = ROOT / "Clients" / "go"
 MANUAL = (ROOT / "Docs/Languages.md").read_text()
-PROGRAM = re.search(r"(?s)```go\n(.*?)```", MANUAL)[1]
+PROGRAM = printed("Docs/Languages.md", "go")[0]
 
 
 def shell(command, folder, **variables):

@@ -3,10 +3,10 @@ import re
 import subprocess
 
 import pytest
-from harness import PATIENCE, ROOT, calm_nodes, tools, until
+from harness import PATIENCE, calm_nodes, printed, tools, until
 
-LOCK, REPORT, ELECTION = (program for page, count in (("Docs/Languages.md", 1), ("Clients/java/README.md", 2))
-                          for program in re.findall(r"(?s)```java\n(.*?)```", (ROOT / page).read_text())[:count])
+LOCK = printed("Docs/Languages.md", "java")[0]
+REPORT, ELECTION = printed("Clients/java/README.md", "java")[:2]
 # The work of each program is to print a line. This class makes that a long step.
 READER = """import latchd.*;
 class Reader {

@@ -11,7 +11,7 @@ import threading
 from unittest import mock
 
 import latchd
-from harness import PATIENCE, ROOT, must, until
+from harness import PATIENCE, must, printed, until
 
 from .patient import RENEWED
 from .real import Case
@@ -353,10 +353,8 @@ class Documents(Case):
             def schedule_jobs(fence): print("fence", fence); raise SystemExit
             \n"""
         for page in ("README.md", "Clients/python/README.md"):
-            snippets = re.findall(r"(?s)```python\n(.*?)```", (ROOT / page).read_text())
-            self.assertTrue(snippets)
             # Tests/System/clients/testing runs the snippet for pytest.
-            for snippet in (one for one in snippets if "latchd_server" not in one):
+            for snippet in (one for one in printed(page, "python") if "latchd_server" not in one):
                 with self.subTest(snippet):
                     program = re.sub(r'"10\.0\.0\.11:7401[^"]*"', repr(self.nodes.endpoints), snippet)
                     self.assertRegex(self.python(prelude + program), r"^(fence|writing with token) [1-9]")

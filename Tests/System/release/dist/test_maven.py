@@ -8,11 +8,11 @@ import subprocess
 import zipfile
 
 import pytest
-from harness import ROOT, must
+from harness import ROOT, must, printed
 
 pytestmark = pytest.mark.full
 LIBRARY = ROOT / "Clients/java"
-README = (LIBRARY / "README.md").read_text()
+README = "Clients/java/README.md"
 POM = """<project>
   <modelVersion>4.0.0</modelVersion><groupId>example</groupId><artifactId>report</artifactId><version>1</version>
   <properties><maven.compiler.release>17</maven.compiler.release></properties>
@@ -25,11 +25,6 @@ POM = """<project>
   </dependencies>
   <build><plugins>{plugins}</plugins></build>
 </project>"""
-
-
-def block(language, heading=""):
-    """The first such block after the heading."""
-    return re.search(rf"(?s)```{language}\n(.*?)```", README[README.index(heading):])[1]
 
 
 def shell(script, folder):
@@ -53,15 +48,15 @@ def test_the_readme_leads_to_a_tested_program(dist, archive, work, monkeypatch):
         monkeypatch.delenv(name)
     monkeypatch.setenv("PATH", f"{archive}/bin", prepend=":")
     monkeypatch.setenv("LATCHD_MAVEN_REPOSITORY", f"{work}/repository")
-    shell(block("sh", "## Install"), dist)
+    shell(printed(README, "sh", "Install")[0], dist)
     assert list(work.glob("repository/latchd/latchd/*/*-sources.jar"))
 
     # Debian has one version of each plugin.
     plugins = re.findall(r"<plugin>\s*<artifactId>.*\s*<version>.*", (LIBRARY / "pom.xml").read_text())
-    (work / "pom.xml").write_text(POM.format(dependency=block("xml"), plugins="</plugin>".join([*plugins, ""])))
-    for file, heading in (("main/java/Report.java", ""), ("test/java/ReportTest.java", "## Test your program")):
+    (work / "pom.xml").write_text(POM.format(dependency=printed(README, "xml")[0], plugins="</plugin>".join([*plugins, ""])))
+    for file, heading in (("main/java/Report.java", ""), ("test/java/ReportTest.java", "Test your program")):
         (work / "src" / file).parent.mkdir(parents=True)
-        (work / "src" / file).write_text(block("java", heading))
+        (work / "src" / file).write_text(printed(README, "java", heading)[0])
     output = shell("mvn package", work)
     assert re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0", output), output
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from subprocess import check_call
 
 import pytest
-from harness import ROOT
+from harness import ROOT, printed
 
 pytestmark = pytest.mark.full
 
@@ -21,8 +21,7 @@ def system(dist, work):
     check_call(["cp", "-a", bare, copy])
     check_call(["cp", "-rH", dist, Path(__file__).with_name("user"), copy])
     (copy / "unpack").write_text("\n".join(re.findall(r"(?m)^tar .*", (ROOT / "README.md").read_text())))
-    readme = (ROOT / "Clients/python/README.md").read_text()
-    (copy / "test_report.py").write_text(re.search(r"(?s)## Test your program\n.*?```python\n(.*?)```", readme)[1])
+    (copy / "test_report.py").write_text(printed("Clients/python/README.md", "python", "Test your program")[0])
     return copy
 
 
