@@ -126,15 +126,15 @@ final class NodeLink: Sendable {
             .whenFailure { made.fail(NotConnected($0)) }
         // A paused process accepts connections but sends nothing. The time counts in steps, so the
         // lateness of a library thread is not held against the node. The program may block others.
-        let steps: Int = settings.thread == nil ? 1 : 8
-        let step: Duration = settings.connectTimeout / steps
+        let step: Duration = settings.connectTimeout / 8
+        let began: ContinuousClock.Instant = .now
         let waited: NIOLoopBoundBox<Duration> = NIOLoopBoundBox(.zero, eventLoop: loop)
         let pause: TimeAmount = TimeAmount(step)
         let timer: RepeatedTask = loop.scheduleRepeatedTask(initialDelay: pause, delay: pause) {
             _ in
-            waited.value += step
+            waited.value = settings.thread == nil ? .now - began : waited.value + step
             // A longer limit lasts only while the renewals are slow.
-            if waited.value >= step * steps, waited.value >= min(limit, settings.roundTrip() * 4) {
+            if waited.value >= step * 8, waited.value >= min(limit, settings.roundTrip() * 4) {
                 // The error of an open look-up says more.
                 resolver.cancelQueries()
                 made.fail(ChannelError.connectTimeout(TimeAmount(waited.value)))
