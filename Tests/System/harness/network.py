@@ -39,6 +39,20 @@ def is_isolated() -> bool:
     return os.getpid() == 1 and not must("ip", "-o", "link", "show", "up")
 
 
+def serve_names(server: socket.socket, names: dict[str, Sequence[str]]) -> None:
+    while True:
+        query, asker = server.recvfrom(512)
+        at, labels = 12, []
+        while query[at]:
+            labels.append(query[at + 1:at + 1 + query[at]].decode())
+            at += 1 + query[at]
+        name, asks_for_ipv4 = ".".join(labels).lower(), query[at + 1:at + 3] == b"\0\1"
+        found = names.get(name, ()) if asks_for_ipv4 else ()
+        head = struct.pack(">5H", 0x8580 if name in names else 0x8583, 1, len(found), 0, 0)
+        records = b"".join(struct.pack(">3HIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(one) for one in found)
+        server.sendto(query[:2] + head + query[12:at + 5] + records, asker)
+
+
 class Network:
     def __init__(self) -> None:
         links = [name for _, name in socket.if_nameindex()]
@@ -60,20 +74,7 @@ class Network:
         self.names: dict[str, Sequence[str]] = {}
         self.name_server = socket.socket(type=socket.SOCK_DGRAM)
         self.name_server.bind((SWITCH, 53))
-        in_thread(self.serve_names)
-
-    def serve_names(self) -> None:
-        while True:
-            query, asker = self.name_server.recvfrom(512)
-            at, labels = 12, []
-            while query[at]:
-                labels.append(query[at + 1:at + 1 + query[at]].decode())
-                at += 1 + query[at]
-            name, asks_for_ipv4 = ".".join(labels).lower(), query[at + 1:at + 3] == b"\0\1"
-            found = self.names.get(name, ()) if asks_for_ipv4 else ()
-            head = struct.pack(">5H", 0x8580 if name in self.names else 0x8583, 1, len(found), 0, 0)
-            records = b"".join(struct.pack(">3HIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(one) for one in found)
-            self.name_server.sendto(query[:2] + head + query[12:at + 5] + records, asker)
+        in_thread(serve_names, self.name_server, self.names)
 
 
 class Machine:

@@ -15,7 +15,8 @@ def in_thread(target, *arguments):
 class Relay:
     """Stands between clients and the nodes. Clients behind a relay do not use the nodes' own addresses."""
 
-    def __init__(self, ports, own_ports=()):
+    def __init__(self, ports, own_ports=(), host="127.0.0.1"):
+        self.host = host
         # Data passes while its gate is set.
         self.requests, self.answers, self.old_gates, self.sockets = threading.Event(), threading.Event(), [], set()
         # The seconds until a new connection carries data, and the connections by the port that a node sees.
@@ -32,7 +33,7 @@ class Relay:
                 in_thread(self.connect, listener.accept()[0], port)
 
     def connect(self, near, port):
-        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as far:
+        with near, contextlib.suppress(OSError), socket.create_connection((self.host, port)) as far:
             self.sockets.add(near)
             self.by_port[far.getsockname()[1]] = near
             time.sleep(self.handshake)

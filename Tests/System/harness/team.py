@@ -67,14 +67,20 @@ class Runner:
             other = [] if self.events(tag).empty() else self.events(tag).get()
             raise Failure(f"{self.name}: no event of {tag} within {PATIENCE} s {other or ''}") from None
 
+    def says(self, tag, *start, is_answer=False):
+        """Requires that the next event begins with these words, and returns the others. `a|b` allows both."""
+        words = self.next(tag, is_answer)
+        expect(f"{self.name}: {tag} says `{' '.join(start)}`, not `{' '.join(words)}`",
+               len(words) >= len(start) and all(word in wanted.split("|") for word, wanted in zip(words, start)))
+        return words[len(start):]
+
 
 class Team:
     """In a command, `@` stands for the latch of each library. Results are dictionaries by that latch."""
 
     def __init__(self, commands, prefix, endpoints, tls):
         """`endpoints` is a text, or a function that gives one for the name of a library."""
-        environment = {key: value for key, value in os.environ.items() if not key.startswith("LATCHCTL_")}
-        environment |= {"LATCHCTL_TLS": tls} if tls else {}
+        environment = os.environ | ({"LATCHCTL_TLS": tls} if tls else {})
         self.runners = {}
         for name, command in commands.items():
             own = {"LATCHCTL_ENDPOINTS": endpoints(name) if callable(endpoints) else endpoints}
@@ -103,14 +109,7 @@ class Team:
         self.send(f"take {tag} {latch} {ttl * 1000} slots={slots} interval={interval * 1000} {limit} {options}")
 
     def expect(self, tag, *start, is_answer=False):
-        """Requires that the next event begins with these words, and returns the others. `a|b` allows both."""
-        found = {}
-        for latch, runner in self.runners.items():
-            words = runner.next(tag, is_answer)
-            expect(f"{runner.name}: {tag} says `{' '.join(start)}`, not `{' '.join(words)}`",
-                   all(word in wanted.split("|") for word, wanted in zip(words, start)))
-            found[latch] = words[len(start):]
-        return found
+        return {latch: runner.says(tag, *start, is_answer=is_answer) for latch, runner in self.runners.items()}
 
     def held(self, tag, above=None):
         """Returns the tokens."""

@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 import time
 from collections.abc import Callable
 
@@ -46,7 +45,7 @@ def restarts(run: Run) -> None:
         def restart(title: str, node: int, *flags: str) -> list[str]:
             cluster.kill(node)
             if flags:
-                shutil.rmtree(os.path.join(cluster.folder, f"data{node}"))
+                cluster.wipe(node)
             return timed(cluster, title, lambda: start(node, *flags))
 
         def write() -> None:

@@ -26,7 +26,7 @@ class Server:
             self.nodes = Etcd(certified_by=programs if secure else "", has_links=has_links)
         # A debug build needs long to apply its log again.
         self.nodes.patience = 4 * PATIENCE
-        self.latchd, self.latchctl = (str(self.programs / name) for name in ("latchd", "latchctl"))
+        self.latchctl = str(self.programs / "latchctl")
 
     def __getattr__(self, name):
         return getattr(self.nodes, name)

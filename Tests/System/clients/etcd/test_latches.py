@@ -1,7 +1,5 @@
 """The locks of etcd's clients as latches: latchctl, the page, the metrics, backup and restore."""
 import json
-import shutil
-import subprocess
 from urllib.parse import urlencode
 
 from harness import NODES
@@ -134,15 +132,7 @@ def test_restore(t):
     keys.append(client.Lock(name=t.key + b"-later", lease=lost).key)
     newest = client.Range(key=t.key).header.revision
     for _ in range(2):
-        for node in NODES:
-            server.kill(node)
-        subprocess.run([server.latchd, "restore", backup, "--config", server.file(1)], check=True,
-                       capture_output=True, timeout=PATIENCE)
-        server.resume(1)
-        for node in NODES[1:]:
-            shutil.rmtree(f"{server.folder}/data{node}")
-            server.start(node, "--join")
-        server.resume()
+        server.restore(backup)
         client = t.client(2)
         read = client.Range(key=b"\0", range_end=b"\0")
         assert read.count == 0 and newest < read.header.revision < 2**53, (newest, read)

@@ -4,14 +4,12 @@ import contextlib
 import json
 import re
 import shlex
-import socket
 import tempfile
-import threading
 from pathlib import Path
 
 import pytest
 import yaml
-from harness import ROOT, expect, until
+from harness import ROOT, Relay, expect, until
 
 from .control_plane import NEW_KEY, ControlPlane
 from .engine import docker, run
@@ -145,23 +143,8 @@ class Stage:
 @contextlib.contextmanager
 def tunnel(address):
     """Stands in for `kubectl port-forward`, and yields its port."""
-    def copy(source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                target.sendall(data)
-            target.shutdown(socket.SHUT_WR)
-
-    def serve():
-        with contextlib.suppress(OSError):
-            while True:
-                ends = server.accept()[0], socket.create_connection((address, 7401))
-                for pair in (ends, ends[::-1]):
-                    threading.Thread(target=copy, args=pair, daemon=True).start()
-
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        threading.Thread(target=serve, daemon=True).start()
-        yield server.getsockname()[1]
-        server.shutdown(socket.SHUT_RDWR)
+    with contextlib.closing(Relay([7401], host=address)) as relay:
+        yield relay.listeners[0].getsockname()[1]
 
 
 @pytest.fixture

@@ -7,11 +7,11 @@ import select
 import shutil
 import signal
 import socket
-import struct
 import subprocess
-import threading
 
 import pytest
+from harness.network import serve_names
+from harness.relay import in_thread
 
 pytestmark = [pytest.mark.full, pytest.mark.isolated]
 USER = 54321
@@ -62,18 +62,6 @@ def root(archive, tmp_path, monkeypatch):
         mkdir proc dev lib; mkdir -m 1777 tmp; mount -t proc none proc; mknod -m 666 dev/null c 1 3""", tmp_path], check=True)
     monkeypatch.chdir(tmp_path)
     shutil.copytree(archive / "bin", "bin")
-
-
-def serve_names(server):
-    """Is a DNS server that knows one name."""
-    while True:
-        query, sender = server.recvfrom(512)
-        question = query[12:query.index(0, 12) + 5]
-        is_known = question[:-4] == b"\6in-dns\3lan\4test\0"
-        has_address = is_known and question[-4:-2] == b"\0\1"
-        head = query[:2] + struct.pack("!5H", 0x8180 if is_known else 0x8183, 1, has_address, 0, 0)
-        record = struct.pack("!3HIH4B", 0xC00C, 1, 1, 0, 4, 127, 0, 0, 7)
-        server.sendto(head + question + record * has_address, sender)
 
 
 def write(path, text):
@@ -141,7 +129,7 @@ def host():
 
     dns = socket.socket(type=socket.SOCK_DGRAM)
     dns.bind(("127.0.0.53", 53))
-    threading.Thread(target=serve_names, args=[dns], daemon=True).start()
+    in_thread(serve_names, dns, {"in-dns.lan.test": ["127.0.0.7"]})
     write("etc/resolv.conf", "nameserver 127.0.0.53\nsearch lan.test\n")
     write("etc/hosts", "127.0.0.7 in-hosts\n")
     write("etc/passwd", "report:x:1000:1000::/:/bin/sh\n")

@@ -58,12 +58,6 @@ class Package(Runner):
         limit = f"wait={wait_ms}" if wait_ms >= 0 else ""
         return self.begin("take", latch, TTL_MS, limit, f"slots={slots}", f"interval={interval_ms}")
 
-    def says(self, tag, *start, is_answer=False):
-        """Requires that the next event begins with these words, and returns the others."""
-        words = self.next(tag, is_answer)
-        expect(f"{tag} says `{' '.join(start)}`, not `{' '.join(words)}`", tuple(words[:len(start)]) == start)
-        return words[len(start):]
-
     def token(self, tag):
         return int(self.says(tag, "held")[0])
 
