@@ -18,12 +18,9 @@ import time
 from run import latchd_nodes
 from harness.protobuf import field, fields, framed
 from run import figure, table
+from sessions import frame
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-
-
-def frame(kind, flags, stream, payload):
-    return struct.pack(">I", len(payload))[1:] + bytes([kind, flags]) + struct.pack(">I", stream) + payload
 
 
 def literal(name, value):

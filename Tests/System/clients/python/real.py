@@ -1,4 +1,5 @@
 """What the tests with real nodes share."""
+import asyncio
 import logging
 import os
 import pathlib
@@ -47,6 +48,13 @@ class Case(unittest.TestCase):
 
     def evict(self, participant):
         self.nodes.latchctl("evict", self.name, participant, "--force", "--yes")
+
+    def play(self, work):
+        async def run():
+            async with asyncio.timeout(4 * PATIENCE), latchd.AsyncClient() as client:
+                await work(client)
+
+        asyncio.run(run())
 
     def python(self, program, *arguments, log=""):
         """Runs a program in an empty folder. It must end by itself, and its standard error must match `log`."""

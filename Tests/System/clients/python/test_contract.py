@@ -321,13 +321,6 @@ class Locks(Case):
 
 
 class Tasks(Case):
-    def play(self, work):
-        async def run():
-            async with asyncio.timeout(4 * PATIENCE), latchd.AsyncClient() as client:
-                await work(client)
-
-        asyncio.run(run())
-
     def test_tasks_share_one_reentrant_lock(self):
         async def work(client):
             lock, inside = client.lock(self.name, reentrant=True), []

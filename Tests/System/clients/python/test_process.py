@@ -242,13 +242,6 @@ class Threads(Case):
 
 
 class Tasks(Case):
-    def play(self, work):
-        async def main():
-            async with asyncio.timeout(PATIENCE), latchd.AsyncClient() as client:
-                await work(client)
-
-        asyncio.run(main())
-
     def test_a_timeout_leaves_the_queue(self):
         async def work(client):
             with self.assertRaises(TimeoutError):

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import latchd
 from harness import PATIENCE
+from workers.remnant import now
 
 from .checker import BAIT, HARMLESS, RANKED, WITNESS, Event, longest_release
 from .crashes import Crashes
@@ -35,10 +36,6 @@ class Form(NamedTuple):
     burst: int = 2000
     stories: int = sys.maxsize
     events: int = 1000
-
-
-def now():
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
 
 class Round:

@@ -1,14 +1,13 @@
 """What a released program meets, and what it must do then. All who work write `TOKEN works` into one log."""
 import contextlib
 import json
-import os
 import re
-import signal
 import subprocess
 import tempfile
 import time
 from pathlib import Path
 
+from cli.stage import Stage
 from harness import PATIENCE, expect, until
 
 STEP = re.compile(r"(?m)^(?:(\d+) (?:old )?works|writing with token (\d+))$")
@@ -34,13 +33,7 @@ class Meeting(contextlib.ExitStack):
         with self.log.open("a") as log:
             process = subprocess.Popen(command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL,
                                        stdout=log, stderr=log, start_new_session=True)
-
-        @self.callback
-        def end():
-            if process.poll() is None:
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-
+        self.callback(Stage.kill, process)
         return process
 
     def expect_end(self, who, process, code=0):
