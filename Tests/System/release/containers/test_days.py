@@ -20,7 +20,7 @@ from .control_plane import ControlPlane
 from .day import Day
 
 pytestmark = pytest.mark.full
-FIRST_CHART = "8c1ef503"
+FIRST_CHART = RELEASES[3]
 CHANGES, AT_ONCE = 10, 5
 CHART = "Config/helm/latchd"
 ACCIDENTS = (None, None, "before", "during")
