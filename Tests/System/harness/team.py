@@ -1,4 +1,4 @@
-"""One worker of each library. All get the same commands, so they share each fault. clients/README.md has the events."""
+"""One worker of each library. All get the same commands, so they share each fault."""
 import collections
 import os
 import queue
@@ -37,7 +37,7 @@ class Runner:
         threading.Thread(target=self.read, daemon=True).start()
 
     def event(self, line):
-        """Returns the id and the words for a record. Nothing if it is no event."""
+        """Returns the id and the words for a record, such as `held TOKEN SLOT…`. Nothing if it is no event."""
         _, tag, word, *rest = line.split()
         if word == "begin":
             return [tag, "held", *(number for pair in zip(rest[2::3], rest[1::3]) for number in pair)]

@@ -1,8 +1,6 @@
 """Plays seeded days of an operator's changes to the Helm chart, side by side on one control plane.
 
-A holder must never lose its latch, a dropped key must never work, and each change must succeed or be refused.
-Odd seeds use Helm, and even ones rendered files that nobody prunes. Every fifth begins on release 0.4.
-A seed fixes the changes, the accidents and the slow starts, but not the timing of the processes.
+"Random days" in Docs/Internals/Testing.md tells what a seed draws, and what must hold.
 """
 import contextlib
 import shutil
