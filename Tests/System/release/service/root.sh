@@ -28,7 +28,7 @@ install /dev/stdin /usr/bin/systemctl <<'SCRIPT'
 runs() { ! flock --nonblock /run/service true; }
 case $* in
     *is-active*) runs ;;
-    stop*) kill "$(cat /run/pid)"; flock /run/service true ;;
+    stop*) ! runs || kill "$(cat /run/pid)"; flock /run/service true ;;
     start* | *--now*)
         : > /run/log
         { flock 9; setpriv --reuid latchd --regid latchd --clear-groups latchd --config /etc/latchd/latchd.yaml \
