@@ -17,10 +17,10 @@ struct ShippedUnitTests {
     func restarts() throws {
         let hopeless = ExitStatus.allCases.filter { status in
             switch status {
-            case .usage, .damagedData, .noData, .notAMember, .invariantViolated, .cannotCreateData,
-                .diskFailure, .badConfiguration:
-                true
-            case .success, .addressUnavailable, .systemError, .tryAgain: false
+            case .usage, .damagedData, .notAMember, .invariantViolated, .diskFailure: true
+            case .success, .noData, .addressUnavailable, .systemError, .cannotCreateData, .tryAgain,
+                .badConfiguration:
+                false
             }
         }
         let unit = "Config/systemd/latchd.service"
