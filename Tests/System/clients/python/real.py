@@ -49,9 +49,9 @@ class Case(unittest.TestCase):
     def evict(self, participant):
         self.nodes.latchctl("evict", self.name, participant, "--force", "--yes")
 
-    def play(self, work):
+    def play(self, work, seconds=4 * PATIENCE):
         async def run():
-            async with asyncio.timeout(4 * PATIENCE), latchd.AsyncClient() as client:
+            async with asyncio.timeout(seconds), latchd.AsyncClient() as client:
                 await work(client)
 
         asyncio.run(run())

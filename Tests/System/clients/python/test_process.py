@@ -253,7 +253,7 @@ class Tasks(Case):
             self.queue_is("a")
 
         self.client.latch(self.name, participant="a")
-        self.play(work)
+        self.play(work, PATIENCE)
 
     def test_no_moment_of_a_cancellation_leaves_a_latch_held(self):
         async def hold(client):
@@ -276,7 +276,7 @@ class Tasks(Case):
                 await asyncio.wait([task])
             self.queue_is()
 
-        self.play(work)
+        self.play(work, PATIENCE)
 
     def test_a_loss_cancels_only_the_block(self):
         async def work(client):
@@ -286,7 +286,7 @@ class Tasks(Case):
                     await asyncio.Event().wait()
             self.assertEqual((caught.exception.reason, asyncio.current_task().cancelling()), ("evicted", 0))
 
-        self.play(work)
+        self.play(work, PATIENCE)
 
     def test_a_blocked_loop_keeps_its_latch(self):
         async def work(client):
@@ -295,7 +295,7 @@ class Tasks(Case):
                 until("a renewal", PATIENCE, lambda: grant.deadline > first + 0.1)
                 grant.check()
 
-        self.play(work)
+        self.play(work, PATIENCE)
 
     def test_a_pause_cancels_the_block_before_its_next_step(self):
         self.assertEqual(self.python("""if True:
@@ -333,7 +333,7 @@ class Tasks(Case):
                 end.set()
             self.assertEqual(len(held), 100)
 
-        self.play(work)
+        self.play(work, PATIENCE)
 
 
 class Documents(Case):
