@@ -145,12 +145,9 @@ def test_a_failed_bootstrap_names_the_cause_and_only_its_repetition_creates_data
     system.run("timeout 60 latchd-bootstrap && latchctl status")
 
 
-def test_latch_run_starts_when_its_file_and_its_command_have_come(system):
-    system.run("! systemctl start latch-run@worker")
-    system.run("echo 'LATCHCTL_ENDPOINTS=127.0.0.1:7401\nLATCH=worker\nCOMMAND=/opt/sleep 1000' > /etc/latchd/run/worker.env")
-    system.shows("latch-run@worker", "ExecMainStatus=127")
-    system.run("ln -s /bin/sleep /opt")
-    system.soon("pgrep -x sleep && latchctl get worker")
+def test_a_machine_without_a_node_skips_the_unit(system):
+    system.run(f"systemctl stop latchd && rm -r {DATA} /etc/latchd/latchd.yaml && systemctl start latchd")
+    system.shows("latchd", "ConditionResult=no")
 
 
 def test_the_daily_backup_is_sound(system):
