@@ -239,7 +239,10 @@ extension Raft {
             // A late answer must not start a second stream of chunks.
             guard Int(offset) != transfer.offset || offset == 0 else { return }
             followers[position].transfer?.offset = Int(offset)
-            followers[position].transfer?.resends = 0
+            // The next chunk waits at least twice as long as this answer took.
+            let beats: UInt64 =
+                now.milliseconds(since: transfer.sentAt) / settings.heartbeatIntervalMilliseconds
+            followers[position].transfer?.resends = .init(min(64 - beats.leadingZeroBitCount, 6))
             sendSnapshotChunk(to: position, into: &effects)
         }
     }

@@ -11,7 +11,8 @@ package struct RaftSettings: Sendable, Equatable {
     /// The largest number of entries in one AppendEntries.
     package var maximumEntriesPerAppend = 2_048
     /// The largest number of payload bytes in one AppendEntries. A single entry may exceed it.
-    package var maximumBytesPerAppend = 1 << 20
+    /// Nothing else is heard while it travels, so a thin link must carry it within a timeout.
+    package var maximumBytesPerAppend = 32 << 10
     /// The limit for unacknowledged payload bytes on the way to one follower. The leader then
     /// pauses.
     package var maximumInFlightBytes = 8 << 20

@@ -27,7 +27,7 @@ struct Follower: Sendable {
     var awaitsCommit = true
     /// The last index when the follower forwarded a command. Answers up to it may be older.
     var forwardedAfter: LogIndex?
-    /// Whether the next probe must wait for an answer or for a heartbeat.
+    /// Whether the next probe with entries must wait for an answer.
     var isPaused = false
     var catchUp: CatchUp
     /// Ascending by index. Invariant: empty unless the mode is `.replicate`.
@@ -191,11 +191,13 @@ extension Raft {
         return false
     }
 
-    /// Sends heartbeats, which prevent elections (§5.2). Repeats probes and chunks that may be
-    /// lost.
+    /// Sends heartbeats, which prevent elections (§5.2). Repeats chunks that may be lost.
     mutating func sendHeartbeats(into effects: inout Effects) {
         for position in followers.indices {
-            followers[position].isPaused = election.unreachable.contains(followers[position].id)
+            // The heartbeat repeats a probe without its entries, if the log still has that place.
+            followers[position].isPaused =
+                election.unreachable.contains(followers[position].id)
+                || followers[position].isPaused && followers[position].nextIndex >= log.firstIndex
             if needsSnapshot(position) { startSnapshot(to: position, into: &effects) }
             resendSnapshotChunk(to: position, into: &effects)
             if !sendEntries(to: position, into: &effects) || followers[position].mode == .snapshot {

@@ -9,8 +9,8 @@ struct LostEntriesTests {
         return append.entries.reduce(0) { $0 + $1.payload.count } > 1_000
     }
 
-    /// If a leader has lost touch with a follower, its messages carry the missing entries. So these
-    /// messages are lost too, the follower hears no leader, and the leader is replaced.
+    /// TCP delivers nothing behind a lost packet, and a new connection begins with the missing
+    /// entries. So the follower hears no leader, and the leader is replaced.
     @Test("a leader whose entries never arrive is replaced, its entry is lost, the rest goes on")
     func largeMessagesLost() throws {
         var cluster = try TestCluster()
@@ -19,9 +19,17 @@ struct LostEntriesTests {
         let term = cluster[leader.number].currentTerm
         let large = [UInt8](repeating: 2, count: 2_000)
 
-        cluster.isLost = Self.isLarge
+        var blocked: Set<ServerID> = []
+        cluster.isLost = { message in
+            if Self.isLarge(message) { blocked.insert(message.from) }
+            return blocked.contains(message.from)
+        }
         cluster.step(leader, .propose([Proposal(id: ProposalID(1), payload: large)]))
-        cluster.run(milliseconds: 5_000)
+        for _ in 0..<25 {
+            cluster.run(milliseconds: 200)
+            blocked = []
+            for id in cluster.ids where id != leader { cluster.step(leader, .peerReachable(id)) }
+        }
         let second = cluster.elect()
         let next = try #require(second, "nobody leads any more")
         #expect(next != leader)

@@ -144,6 +144,28 @@ struct SnapshotTests {
         #expect(first.chunks.isEmpty)
         #expect(first.appends(to: TestServer.two).map(\.prevLogIndex) == [.zero])
         #expect(server.wait(milliseconds: 50).chunks.map(\.offset) == [0])
+        // The answer was slow, so the next chunk keeps the longer wait.
+        server.wait(milliseconds: 50)
+        let next = InstallSnapshotReply(
+            lastIncludedIndex: LogIndex(4), result: .expecting(offset: 10))
+        server.receive(.installSnapshotReply(next), term: 3)
+        #expect(server.wait(milliseconds: 100).chunks.isEmpty)
+        #expect(server.wait(milliseconds: 100).chunks.map(\.offset) == [10])
+    }
+
+    @Test("appends are small, and a probe is repeated without its entries")
+    func thinLink() throws {
+        var server = try TestServer.servingLeader()
+        server.step(.peerUnreachable(TestServer.two))
+        for _ in 0..<3 { server.propose([UInt8](repeating: 1, count: 20_000)) }
+        let steps = [
+            server.step(.peerReachable(TestServer.two)), server.wait(milliseconds: 50),
+            server.acknowledge(through: 1, from: TestServer.two),
+        ]
+        #expect(
+            steps.flatMap { $0.appends(to: TestServer.two) }.map(\.entries.count) == [
+                1, 0, 1, 1, 1,
+            ])
     }
 
     @Test("chunks are assembled, checked, made durable and only then acknowledged (Figure 13)")
