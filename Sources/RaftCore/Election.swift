@@ -66,6 +66,23 @@ extension Raft {
             >= configuration.majority
     }
 
+    /// The longest time by which a fault that is over delays an election, in milliseconds.
+    private static let longestDebt: UInt64 = 5_000
+
+    /// Fits both waits to the present speed of disk and links, because they may stem from a stall.
+    /// During a long wait, an empty write measures the disk again.
+    mutating func shortenWaits(after preVotes: Ballot, into effects: inout Effects) {
+        let pace: UInt64 =
+            now.milliseconds(since: preVotes.openedAt) &+ persistence.syncMilliseconds
+        let soon: Instant = now.advanced(byMilliseconds: Self.longestDebt)
+        election.votesDue = min(election.votesDue, now.advanced(byMilliseconds: 4 &* pace))
+        election.givesWayUntil = election.givesWayUntil.map {
+            min($0, soon.advanced(byMilliseconds: 4 &* pace))
+        }
+        let end: Instant = max(election.votesDue, election.givesWayUntil ?? now)
+        if end > soon, persistence.queued.isEmpty { openPersist(into: &effects) }
+    }
+
     /// The time by which a silence from `moment` on may outlast the election timeout: as long as a
     /// commit was overdue then, up to 5 s. No election could finish while the disks stand still.
     ///
@@ -76,7 +93,7 @@ extension Raft {
         let timeouts: ClosedRange<UInt64> = settings.electionTimeoutMilliseconds
         let roundTrip: UInt64 = min(election.canvass.milliseconds, pace.milliseconds)
         let bursts: UInt64 = role == .leader && roundTrip > timeouts.lowerBound ? 2 &* roundTrip : 0
-        return min(overdue - min(overdue, timeouts.upperBound), 5_000) &+ bursts
+        return min(overdue - min(overdue, timeouts.upperBound), Self.longestDebt) &+ bursts
     }
 
     /// Notes that a server that cannot campaign hears no leader. It waits for one.

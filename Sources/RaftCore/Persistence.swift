@@ -81,6 +81,8 @@ struct Persistence: Sendable {
     var durableIndex: LogIndex
     /// The last moment at which the disk finished a write, or had none.
     var busySince: Instant = Instant(milliseconds: 0)
+    /// The time that the last write took.
+    var syncMilliseconds: UInt64 = 0
 
     /// Lowers all positions to `index`, because the log changed after it.
     mutating func lower(to index: LogIndex) {
@@ -99,11 +101,10 @@ struct Persistence: Sendable {
         }
     }
 
-    /// Removes the oldest batch, which is now durable.
-    mutating func removeOldest() -> Queued {
-        let batch = queued.removeFirst()
-        unwrittenBytes -= batch.bytes
-        return batch
+    /// Removes the oldest batches, which are now durable. Thousands may have waited for a stall.
+    mutating func removeOldest(_ count: Int) {
+        for place in 0..<count { unwrittenBytes -= queued[place].bytes }
+        queued.removeFirst(count)
     }
 
     /// Changes the newest batch, which is still in the host's `Effects`.
@@ -237,15 +238,18 @@ extension Raft {
             effects.decisions.append(.ignored(.unknownPersist))
             return
         }
+        persistence.syncMilliseconds = now.milliseconds(since: persistence.busySince)
         persistence.busySince = now
         if election.givesWayUntil != nil, !isVoteDurable { giveWay() }
         var compactThrough: LogIndex?
-        while let oldest = persistence.queued.first, oldest.id <= id {
-            let batch = persistence.removeOldest()
+        let count: Int = persistence.queued.firstIndex { $0.id > id } ?? persistence.queued.count
+        for place in 0..<count {
+            let batch = persistence.queued[place]
             persistence.durableIndex = max(persistence.durableIndex, batch.lastIndex)
             if let vote = batch.vote { persistence.durableVote = vote }
             compactThrough = batch.compactThrough ?? compactThrough
         }
+        persistence.removeOldest(count)
         if let compactThrough { compactLog(through: compactThrough, into: &effects) }
         switch role {
         case .leader: advanceCommitIndex(into: &effects)

@@ -352,6 +352,8 @@ extension Raft {
             }
             election.canvass = (ballot.openedAt, roundTrip)
             startElection(isLeadershipTransfer: false, into: &effects)
+        } else {
+            shortenWaits(after: ballot, into: &effects)
         }
     }
 

@@ -45,11 +45,12 @@ struct SimulationTests {
         "a cluster works while its disks or links stay slow, or its disks stand still (I59, I60)",
         arguments: [
             (Trial.Fault.slowDisks, Mark.electedOnSlowDisks), (.slowLinks, .electedOnSlowLinks),
-            (.stalledDisks, .outlastedStall),
+            (.stalledDisks, .electedAfterStall),
         ])
     func trial(fault: Trial.Fault, mark: Mark) throws {
         let found: UInt64? = (1...1_000).first {
             Trial.takes($0) && Simulation(seed: $0).options.trial?.fault == fault
+                && Simulation(seed: $0).options.serverCount >= 3
         }
         let simulation: Simulation = Simulation(seed: try #require(found))
         try simulation.run()

@@ -38,6 +38,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Slowness
     case lateVote, preVoteDuringVote, gaveWay, repeatedReadRequest, waitedForSlowCommits
     case electedOnSlowDisks, electedOnSlowLinks, replacedWhileSlow, outlastedStall, powerCutInStall
+    case electedAfterStall
     case promisedRenewal, promisedKeyRenewal, promisedToFollower, lostPromise, longGrace
     case gaveUpRenewal
     // Processes

@@ -5,7 +5,7 @@ import RaftCore
 // I60: the course of a ``Trial``. Afterwards the run ends like any other.
 extension Simulation {
     private var servingLeader: SimulatedProcess? {
-        processes.first { $0.node?.raft.isReadyToServe == true }
+        processes.first { !$0.isStopped && $0.node?.raft.isReadyToServe == true }
     }
 
     func begin(_ trial: Trial) {
@@ -31,9 +31,10 @@ extension Simulation {
         }
     }
 
-    /// Goes on once `isDone` holds. That may take five election timeouts, and `count` delays.
+    /// Goes on once `isDone` holds. That may take five timeouts, `count` delays and `more`.
     private func demand(
-        _ what: String, withinDelays count: UInt64, since start: UInt64? = nil,
+        _ what: String, withinDelays count: UInt64, plus more: UInt64 = 0,
+        since start: UInt64? = nil,
         _ isDone: @escaping () -> Bool, then next: @escaping () -> Void
     ) {
         let start: UInt64 = start ?? now
@@ -43,12 +44,12 @@ extension Simulation {
             return next()
         }
         let timeout: UInt64 = options.settings.electionTimeoutMilliseconds.upperBound
-        guard now - start < 5 * timeout + count * delay else {
+        guard now - start < 5 * timeout + count * delay + more else {
             let text: String = "\(what) takes over \(now - start) ms, a delay is \(delay) ms"
             return fail(Violation("I60 slow is not dead", text + summaries))
         }
         time.after(50) { [self] in
-            demand(what, withinDelays: count, since: start, isDone, then: next)
+            demand(what, withinDelays: count, plus: more, since: start, isDone, then: next)
         }
     }
 
@@ -163,7 +164,35 @@ extension Simulation {
                 if endStall() { for client in clients { client.stop() } }
                 time.after(timeout) { [self] in
                     for client in clients { client.stop() }
-                    insist(on: .command(.revokeLease(long))) { _ in }
+                    insist(on: .command(.revokeLease(long))) { [self] _ in
+                        demandLeader { [self] in stallElection() }
+                    }
+                }
+            }
+        }
+    }
+
+    /// The leader freezes in a stall of any length, and a follower restarts at its end. The others
+    /// must elect a leader within a fixed time. Long links make split votes likely.
+    private func stallElection() {
+        guard let leader = servingLeader, present.count >= 3 else { return endFaults() }
+        let link: UInt64 = generator.pick([0, 0, 60, 120])
+        for process in processes { process.lag.link = link }
+        stallDisks(all: true)
+        // The follower that loses this entry cannot win.
+        let command: Command = .closeSession(SimulatedClient.names[0], 1)
+        submit(to: leader, .command(command), as: operatorCaller)
+        time.after(200) { leader.stop() }
+        time.after(generator.pick([5_000, 20_000, 20_000, 60_000])) { [self] in
+            let follower: SimulatedProcess = generator.pick(present.filter { $0 !== leader })
+            crash(follower, survivors: 0)
+            for process in processes { process.isStalled = false }
+            time.after(1_000) { [self] in
+                start(follower)
+                let isLed: () -> Bool = { [self] in servingLeader != nil }
+                demand("a leader after a stall", withinDelays: 0, plus: 7_000, isLed) { [self] in
+                    mark(.electedAfterStall)
+                    for process in processes { process.lag.link = 0 }
                     endFaults()
                 }
             }
