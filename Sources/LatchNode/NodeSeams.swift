@@ -92,6 +92,9 @@ extension LatchNode {
     /// Whether commands of the node itself take room among the calls.
     package var hasOwnCommands: Bool { requests.calls.hasOwnCommands }
 
+    /// Whether log time waits for the commit of a drain.
+    package var holdsLogTime: Bool { duties.clock.isHeld }
+
     /// Whether the node counts no bytes for any call.
     package var countsNoBytes: Bool {
         inbox.room.isEmpty && requests.calls.bytesInFlight + requests.calls.urgentBytes == 0

@@ -9,28 +9,30 @@ extension LatchMachine {
 
     /// Whether the lease is one of them, is alive, and has lost no grant since `earlier`. Neither
     /// an end nor a loss is ever undone, so that holds for each state in between.
-    ///
-    /// Its holders must also know each operator's drain. Otherwise they would work on unasked until
-    /// the drain is forced, and overlap their successors.
     package func mayPromise(_ lease: LeaseID, since earlier: LatchMachine) -> Bool {
         guard let count: UInt64 = losses(of: lease)?.count else { return false }
         return count == earlier.losses(of: lease)?.count
             && timeoutMilliseconds(of: lease) ?? .max <= Self.longestPromiseMilliseconds
-            && IteratorSequence(state.asked.from(ParticipantKey(lease: lease, requestID: 0)))
-                .prefix { $0.owner == lease }
-                .allSatisfy { forcedEnd(of: $0) >= earlier.forcedEnd(of: $0) }
     }
 
-    /// The log time at which an operator's drain takes the grant away.
-    private func forcedEnd(of key: ParticipantKey) -> UInt64 {
-        guard let name = latch(of: key), let latch = state.primitives[name]?.value,
-            let slot = latch.queue.ticket(of: key).flatMap(Queue.slot(of:))
-        else { return .max }
-        return latch.drains[slot]?.requests.filter { $0.kind != .preemption }
-            .map(\.deadlineMilliseconds).min() ?? .max
+    /// Whether a drain has a deadline that it did not have in `earlier`.
+    package func hasNewDrain(since earlier: LatchMachine, withPreemptions: Bool) -> Bool {
+        state.alarms.contains { (alarm: Alarm) -> Bool in
+            guard !earlier.state.alarms.contains(alarm),
+                let drain: Drain = state.primitives[alarm.name]?.value.drains[alarm.slot]
+            else { return false }
+            return withPreemptions || drain.requests.contains { $0.kind != .preemption }
+        }
     }
 
-    /// The grace that gives each of them its whole TTL.
+    /// The shortest TTL of a session or a lease.
+    ///
+    /// - Complexity: O(sessions).
+    package var shortestTimeoutMilliseconds: UInt64? {
+        deadlines.lazy.compactMap { state.sessions[$0.session]?.timeoutMilliseconds }.min()
+    }
+
+    /// The grace that gives each lease with promises its whole TTL.
     ///
     /// - Complexity: O(sessions).
     package var graceForPromisesMilliseconds: UInt64 {

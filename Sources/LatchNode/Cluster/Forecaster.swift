@@ -48,12 +48,17 @@ final class Forecaster: @unchecked Sendable {
     /// It is kept while it is ahead of the node's machine, so that each entry is forecast once.
     private var forecast: Forecast?
     private var term: Term = .zero
+    /// The end of the newest batch that begins a drain. Its holder hears nothing before the commit,
+    /// so log time waits for that. Slower log time never ends a lease early.
+    private var unheardDrain: UInt64 = 0
 
     /// Takes the next step. Each turn calls this after its proposals.
     func advance(_ node: LatchNode, at now: Instant) {
         let isLate: Bool =
             node.leadership.isServing
             && node.commitWait(at: now) >= node.settings.thresholds.lateCommitMilliseconds
+        node.duties.clock.isHeld =
+            isLate && unheardDrain > node.lastApplied && term == node.raft.currentTerm
         guard isLate || forecast != nil, phase == .idle || phase == .applied else { return }
         let serves: Bool = node.isReadyToServe && node.hasAppliedInTerm
         if let old = forecast,
@@ -84,11 +89,17 @@ final class Forecaster: @unchecked Sendable {
         }
         let applied: LatchMachine = node.machine
         let start: LatchMachine = forecast.take()?.machine ?? applied
+        if term != node.raft.currentTerm { unheardDrain = 0 }
         (phase, term) = (.applying, node.raft.currentTerm)
+        // On disks that are always slow, frequent preemptions would stop log time for everybody.
+        let isFast: Bool =
+            node.raft.commitMilliseconds <= node.settings.thresholds.slowSyncMilliseconds
         node.runInBackground { [weak node] in
             let next: Forecast = Forecast(machine: start)
             next.apply(entries, after: applied)
+            let drains: Bool = next.machine.hasNewDrain(since: start, withPreemptions: isFast)
             node?.loop.execute { [weak node] in
+                if drains { self.unheardDrain = last.rawValue }
                 (self.forecast, self.phase) = (next, .applied)
                 node?.queueTurn()
             }

@@ -9,6 +9,8 @@ package struct LogClock: Sendable {
     private let maximumStepMilliseconds: UInt64
     private var current: UInt64 = 0
     private var lastTurn: Instant?
+    /// Whether log time stands still although this server leads.
+    var isHeld: Bool = false
 
     package init(maximumStepMilliseconds: UInt64) {
         self.maximumStepMilliseconds = maximumStepMilliseconds
@@ -32,7 +34,7 @@ package struct LogClock: Sendable {
     /// The log time at `now`. Call it in every turn of the loop while this server leads.
     package mutating func advance(to now: Instant) -> UInt64 {
         guard let last = lastTurn else { return current }
-        current += min(now.milliseconds(since: last), maximumStepMilliseconds)
+        if !isHeld { current += min(now.milliseconds(since: last), maximumStepMilliseconds) }
         lastTurn = max(last, now)
         return current
     }
@@ -40,7 +42,7 @@ package struct LogClock: Sendable {
     /// The moment at which log time reaches `stamp` if the process is not paused. Nil if log time
     /// stands still.
     package func instant(of stamp: UInt64) -> Instant? {
-        guard let lastTurn else { return nil }
+        guard let lastTurn, !isHeld || stamp <= current else { return nil }
         return lastTurn.advanced(byMilliseconds: stamp > current ? stamp - current : 0)
     }
 }

@@ -6,9 +6,9 @@ import RaftCore
 /// on the clock of its process.
 struct LeaderClock {
     let term: Term
-    /// The log time is in this range. It may lag during a pause or a transfer of leadership.
+    /// The log time is in this range. It may lag during a pause, a transfer, or a late drain.
     var logTime: ClosedRange<UInt64>
-    var wasTransferring = false
+    var wasHeld = false
     var stampedAt: UInt64
     /// The index of its newest `leaderElected` or `expire` entry. The next expiry waits for it.
     var awaited: UInt64
@@ -37,11 +37,13 @@ extension Simulation {
         else { return }
         let (step, isPaused) = (clock - record.turnedAt, record.stops != process.stops)
         let timeout = options.settings.electionTimeoutMilliseconds.lowerBound
-        let lags = isPaused || leading.wasTransferring || raft.isTransferring
+        let isHeld: Bool =
+            process.node?.holdsLogTime == true && record.applied < raft.log.lastIndex.rawValue
+        let lags = isPaused || leading.wasHeld || raft.isTransferring || isHeld
         let earliest = leading.logTime.lowerBound + (lags ? 0 : step)
         leading.logTime =
             earliest...leading.logTime.upperBound + (isPaused ? min(step, timeout) : step)
-        leading.wasTransferring = raft.isTransferring
+        leading.wasHeld = raft.isTransferring || isHeld
         if lags { (leading.expiryDueAt, leading.stampDueAt) = (nil, nil) }
         record.leading = leading
         if let due = leading.expiryDueAt {
