@@ -72,7 +72,12 @@ extension LatchNode {
     /// Repeats a leadership transfer that was aborted. Ends the retirement when no call is open.
     func continueRetirement() {
         guard life.retirement != nil else { return }
-        let canHandOver = raft.role == .leader && raft.configuration.voters.count > 1
+        // A transfer refuses renewals until the successor has stored the log. On slow disks, the
+        // election after this node's end is the shorter gap.
+        let isFast: Bool =
+            max(raft.commitMilliseconds, commitWait(at: now))
+            <= settings.thresholds.slowSyncMilliseconds
+        let canHandOver = raft.role == .leader && raft.configuration.voters.count > 1 && isFast
         if canHandOver, !raft.isTransferring {
             peers.arrivals.inputs.append(.transferLeadership(to: nil))
         }

@@ -140,6 +140,10 @@ final class NodeRecord: @unchecked Sendable {
     /// The most that an overdue commit adds to an election timeout, and the end of such a timeout.
     private(set) var allowance: (milliseconds: UInt64, until: UInt64) = (0, 0)
 
+    func longestCommitWait(at clock: UInt64) -> UInt64 {
+        max(slowestCommit, clock - (uncommitted.first?.at ?? clock))
+    }
+
     func noteStall(at clock: UInt64, timeout: UInt64) {
         let waited: UInt64 = clock - (uncommitted.first?.at ?? clock)
         let more: UInt64 = min(waited - min(waited, timeout), 5_000)

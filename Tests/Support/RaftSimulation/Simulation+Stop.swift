@@ -26,6 +26,8 @@ extension Simulation {
             record.wasCutShort = process.clock >= end
             let canHandOver =
                 isLeader(process) && process.node?.raft.configuration.voters.count != 1
+                && record.longestCommitWait(at: process.clock)
+                    <= options.thresholds.slowSyncMilliseconds
             if canHandOver, !record.wasCutShort {
                 fail(Violation("I47 clean stop", "\(process.id) leads, and does not wait"))
             }
