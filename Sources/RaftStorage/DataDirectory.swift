@@ -94,7 +94,7 @@ struct DataDirectory: Sendable {
         let descriptor = calls.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0)
         guard descriptor >= 0 else { throw .posix(errno, at: path) }
         defer { calls.close(descriptor) }
-        guard calls.synchronize(descriptor) == 0 else { throw .posix(errno, at: path) }
+        guard calls.synchronize(descriptor) == 0 else { throw .failedSync(errno, at: path) }
     }
 
     private func create() throws(StorageFailure) {
@@ -144,6 +144,13 @@ struct DataDirectory: Sendable {
 }
 
 extension StorageFailure {
+    /// Any failed fsync is a failure of the disk, after which no service manager tries again (D1).
+    static func failedSync(_ code: CInt, at path: String) -> StorageFailure {
+        code == ENOSPC || code == EDQUOT
+            ? posix(code, at: path)
+            : .inputOutput(path: path, detail: String(cString: strerror(code)))
+    }
+
     /// The failure for the error code of a system call.
     static func posix(_ code: CInt, at path: String) -> StorageFailure {
         let reason = String(cString: strerror(code))

@@ -68,6 +68,6 @@ final class PrivateFile: Sendable {
 
     /// Makes the content durable.
     func synchronize() throws(StorageFailure) {
-        guard calls.synchronize(descriptor) == 0 else { throw .posix(errno, at: path) }
+        guard calls.synchronize(descriptor) == 0 else { throw .failedSync(errno, at: path) }
     }
 }

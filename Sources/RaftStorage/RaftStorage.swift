@@ -69,9 +69,13 @@ package final class RaftStorage: Sendable {
                 return writer.state
             }
             try directory.synchronize()
-            let writer = Writer(
+            var writer = Writer(
                 connection: connection, queue: PersistQueue(), watermark: result.watermark,
                 options: options, state: state)
+            if options.watchesFiles {
+                writer.watch = try FileWatch(
+                    directory, result.watermark, keptBytes: options.maximumWALBytes)
+            }
             let storage = RaftStorage(
                 writer: writer, lock: lock, identity: result.identity,
                 narrowed: directory.narrowed)
@@ -83,10 +87,10 @@ package final class RaftStorage: Sendable {
     }
 
     /// Reads and verifies everything in the directory of a stopped server, of whatever cluster.
-    /// Changes no content.
+    /// Changes no content. `starts` is false if only a recovery may take the data.
     package static func read(
         directory path: String, calls: any SystemCalls = PosixCalls()
-    ) throws(StorageFailure) -> (identity: StorageIdentity, state: PersistentState) {
+    ) throws(StorageFailure) -> (identity: StorageIdentity, state: PersistentState, starts: Bool) {
         var options = StorageOptions()
         options.systemCalls = calls
         let directory = try DataDirectory.prepare(path: path, bootstrap: false, calls: calls)
@@ -109,7 +113,7 @@ package final class RaftStorage: Sendable {
         return try connection.use { database in
             try database.keepFilesAtClose()
             let result = try recovery.run(database)
-            return (result.identity, result.persistentState)
+            return (result.identity, result.persistentState, !recovery.lacksLog(of: result.state))
         }
     }
 
@@ -196,6 +200,8 @@ package final class RaftStorage: Sendable {
         }
         queue.add((image, done))
     }
+
+    package var watch: FileWatch? { writer.watch }
 
     /// The number of steps that are queued or being written, for metrics.
     package var queuedCount: Int { queue.count }

@@ -3,7 +3,7 @@ import RaftCore
 /// Reads a database when it is opened, and verifies everything in it.
 struct Recovery {
     let directory: DataDirectory
-    /// The configured owner. Nil: any.
+    /// The configured owner. Nil: any, because no server starts on the data.
     let identity: StorageIdentity?
     let options: StorageOptions
     /// The watermark beside the database; nil if there is none.
@@ -62,10 +62,15 @@ struct Recovery {
             watermark: watermark)
     }
 
+    /// Whether the write-ahead log is gone. It was lost, or an SQLite tool has merged it.
+    func lacksLog(of state: StateRow) -> Bool { state.isOpen && writeAheadLogBytes ?? 0 == 0 }
+
     /// Checks that no acknowledged transaction is missing (D10). The database file alone cannot
     /// show that its end is missing.
     private func verifyNothingLost(_ state: StateRow, dataID: [UInt8]) throws -> Watermark {
-        guard !state.isOpen || (writeAheadLogBytes ?? 0) > 0 else {
+        // A power cut can take the watermark back. So its word is enough for a recovery, which
+        // begins a new cluster, but not for a vote in the old one.
+        if lacksLog(of: state), identity != nil || state.sequence < mark?.sequence ?? .max {
             throw StorageFailure.writeAheadLogLost(path: directory.writeAheadLog)
         }
         guard let mark else {

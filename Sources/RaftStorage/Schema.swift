@@ -38,7 +38,10 @@ enum Schema {
             throw StorageFailure.foreignDatabase(
                 path: database.path, reason: "there is no cluster version \(stored)")
         }
-        let found = try database.rows("SELECT name, sql FROM sqlite_master ORDER BY name")
+        // Some tools add SQLite's own statistics to a database that they only read.
+        let found = try database.rows(
+            "SELECT name, sql FROM sqlite_master WHERE name NOT GLOB 'sqlite_stat[1-4]' ORDER BY name"
+        )
         guard found == tables.map({ [.text($0.name), .text($0.definition)] }) else {
             throw StorageFailure.damagedRow(
                 path: database.path, table: "sqlite_master", row: "all",

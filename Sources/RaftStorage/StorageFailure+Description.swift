@@ -70,7 +70,10 @@ extension StorageFailure: CustomStringConvertible {
                 + "The Debian package does that with latchd-bootstrap and latchd-bootstrap --join"
         case .bootstrapUnfinished:
             "Start it again with the same flag as before: --bootstrap or --join"
-        case .databaseVanished, .writeAheadLogLost, .acknowledgedStateLost: Self.lostAdvice
+        case .databaseVanished, .acknowledgedStateLost: Self.lostAdvice
+        case .writeAheadLogLost:
+            Self.lostAdvice
+                + ". If an SQLite tool has only merged that file, latchd recover takes the data"
         case .notADirectory, .notAFile, .symbolicLink:
             "Write the real location into the configuration, or remove this file"
         case .directoryNotAccessible: "Give the user of this process read and write access"

@@ -24,6 +24,8 @@ package struct StorageOptions: Sendable {
     package var structureCheckMaximumBytes = 256 << 20
     /// The largest number of pages in the database; nil if only the disk limits it.
     package var maximumDatabasePages: Int?
+    /// Whether the storage gets a ``FileWatch``. The files must then be real, and keep their names.
+    package var watchesFiles: Bool = false
     /// The system calls for the files beside the database. Tests replace them.
     package var systemCalls: any SystemCalls = PosixCalls()
 

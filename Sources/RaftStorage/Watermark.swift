@@ -70,6 +70,12 @@ struct Watermark: Sendable {
         try file.write(writer.bytes)
     }
 
+    /// The transaction that the file has now; nil if it is damaged.
+    func read() throws(StorageFailure) -> UInt64? {
+        let bytes: [UInt8] = try file.read(limit: Self.totalBytes)
+        return (try? Self.decode(bytes))?.sequence
+    }
+
     /// Makes the watermark durable.
     func synchronize() throws(StorageFailure) {
         try file.synchronize()

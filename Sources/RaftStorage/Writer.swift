@@ -9,6 +9,7 @@ struct Writer: Sendable {
     let options: StorageOptions
     /// The state row in the file when the writer starts.
     let state: StateRow
+    var watch: FileWatch?
 
     /// Runs until the queue is closed and empty, then marks the database as cleanly closed.
     ///
@@ -32,12 +33,14 @@ struct Writer: Sendable {
             }
             var batch = MergedBatch(after: writer.state)
             for persist in persists { try batch.add(persist) }
+            try watch?.expect(sequence: writer.state.sequence)
             try checkpointer.commitWillBegin()
             try writer.commit(batch)
             if !persists.isEmpty { onPersisted(batch.newestID) }
             while !writer.isPreparing, let done = awaiting.popLast() { done() }
             try checkpointer.commitDidEnd(othersWait: queue.hasWaiting)
         }
+        _ = watch?.findLoss()
         try writer.mark(isOpen: false)
     }
 }

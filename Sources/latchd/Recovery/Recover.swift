@@ -40,7 +40,7 @@ struct Recover: AsyncParsableCommand {
     private func recover() async throws {
         let loaded = try file.load()
         let settings = loaded.configuration
-        let (identity, state) = try StoredState.read(settings.dataDirectory)
+        let (identity, state, starts) = try StoredState.read(settings.dataDirectory)
         guard identity.clusterName == settings.cluster,
             identity.serverID.number == settings.node
         else {
@@ -58,8 +58,8 @@ struct Recover: AsyncParsableCommand {
         let inquiry = try await Inquiry.ask(
             members.filter { $0.id != identity.serverID }, loaded, file.config, identity,
             state.position)
-        let own = voters.contains(identity.serverID) ? 1 : 0
-        try Self.judge(inquiry, others: others, needed: voters.count / 2 + 1 - own)
+        let own = starts && voters.contains(identity.serverID) ? 1 : 0
+        try Self.judge(inquiry, others: others, needed: voters.count / 2 + 1 - own, starts: starts)
         try confirm(settings.cluster, others.filter { !inquiry.alive.contains($0) }, state.position)
         let beginning = Beginning(
             machine: state.machine, former: state.configuration, term: state.currentTerm,
@@ -74,8 +74,9 @@ struct Recover: AsyncParsableCommand {
     /// - Parameters:
     ///   - others: The other members that vote.
     ///   - needed: How many of them are a majority, with this node's own vote if it has one.
+    ///   - starts: Whether this node can start on its data.
     static func judge(
-        _ inquiry: Inquiry.Result, others: [ServerID], needed: Int
+        _ inquiry: Inquiry.Result, others: [ServerID], needed: Int, starts: Bool = true
     ) throws(StartFailure) {
         if let refusal = inquiry.refusal {
             throw StartFailure(
@@ -90,8 +91,11 @@ struct Recover: AsyncParsableCommand {
                 ? "" : "\(nodes(alive)) \(alive.count == 1 ? "answers" : "answer"). "
             throw StartFailure(
                 .usage,
-                "\(answers)With this node that is a majority, so there is nothing to recover. Start this node "
-                    + "normally (with the package: systemctl start latchd)")
+                starts
+                    ? "\(answers)With this node that is a majority, so there is nothing to recover. Start this node "
+                        + "normally (with the package: systemctl start latchd)"
+                    : "\(answers)The others are a majority. Let this node join anew: \(Installation.waysToRejoin)"
+            )
         }
         let mute = inquiry.alive.subtracting(inquiry.answered).sorted()
         guard mute.isEmpty else {

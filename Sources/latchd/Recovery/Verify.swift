@@ -44,15 +44,19 @@ struct Verify: AsyncParsableCommand {
             """
     }
 
+    private static let mergedLog: String =
+        "The write-ahead log is gone, so the node does not start. Let it join anew, or use latchd recover.\n"
+        + "After a power cut, the last writes may be missing, unless an SQLite tool has merged that log."
+
     private static func directory(_ path: String) throws(StartFailure) -> String {
-        let (identity, state) = try StoredState.read(path)
+        let (identity, state, starts) = try StoredState.read(path)
         let members =
             state.configuration.map(words) ?? identity.members.joined(separator: " ")
         return """
             sound: the data of node \(identity.serverID) of \(identity.clusterName)
             \(description(of: state.machine, at: state.position))
             members: \(members)
-            """
+            """ + (starts ? "" : "\n" + mergedLog)
     }
 
     private static func words(_ configuration: ClusterConfiguration) -> String {
@@ -93,16 +97,18 @@ extension Backup {
 
 extension StoredState {
     /// Reads and verifies the directory of a stopped node.
-    static func read(_ path: String) throws(StartFailure) -> (StorageIdentity, StoredState) {
+    static func read(_ path: String) throws(StartFailure) -> (
+        StorageIdentity, StoredState, starts: Bool
+    ) {
         defer { DataOwner(of: path).giveBack() }
-        let (identity, stored): (StorageIdentity, PersistentState)
+        let (identity, stored, starts): (StorageIdentity, PersistentState, Bool)
         do {
-            (identity, stored) = try RaftStorage.read(directory: path)
+            (identity, stored, starts) = try RaftStorage.read(directory: path)
         } catch {
             throw StartFailure(ExitStatus(error), "\(error)")
         }
         do {
-            return (identity, try StoredState(stored))
+            return (identity, try StoredState(stored), starts)
         } catch {
             throw StartFailure(.damagedData, "\(printable(path)): \(error)")
         }
