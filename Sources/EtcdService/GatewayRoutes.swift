@@ -13,7 +13,7 @@ extension EtcdService {
                 // Clients take it as three numbers.
                 return .page(#"{"etcdserver":"3.6.0","etcdcluster":"3.6.0"}"#, isWell: true)
             case "/health":
-                let isWell: Bool = node.status.readiness == .ready
+                let isWell: Bool = node.status.isSound
                 let reason: String = isWell ? "" : "latchd: this node cannot decide calls"
                 return .page(#"{"health":"\#(isWell)","reason":"\#(reason)"}"#, isWell: isWell)
             default:  // default: open set (paths)

@@ -186,7 +186,7 @@ extension Latchd_V1_NodeStatus {
         id = UInt32(server.number)
         self.version = version
         role = Latchd_V1_Role(status.raft.role)
-        ready = status.readiness == .ready
+        ready = status.isSound
         uptimeMs = status.uptimeMilliseconds
         level = UInt32(status.raft.configuration.level)
         currentTerm = status.raft.currentTerm.rawValue
@@ -196,6 +196,8 @@ extension Latchd_V1_NodeStatus {
         lastLogIndex = status.raft.lastLogIndex.rawValue
         snapshotIndex = status.raft.snapshotIndex.rawValue
         durableIndex = status.raft.durableIndex.rawValue
+        syncMs = status.syncMilliseconds
+        shortestTtlMs = status.shortestTTLMilliseconds ?? 0
         for problem in status.problems { problems[problem.kind.rawValue] = problem.text }
         sessions = UInt64(status.sessions)
         latches = UInt64(status.primitives)

@@ -74,6 +74,11 @@ extension Raft {
         majorityValue(own: log.lastIndex.rawValue) { $0.matchIndex.rawValue } > commitIndex.rawValue
     }
 
+    /// Whether the entries that wait for this server's disk take half of their limit.
+    package var isHalfFull: Bool {
+        persistence.unwrittenBytes >= settings.maximumUncommittedBytes / 2
+    }
+
     /// The largest value that a majority of the voters has reached, including this server.
     func majorityValue(own: UInt64, _ value: (Follower) -> UInt64) -> UInt64 {
         var best: UInt64 = 0

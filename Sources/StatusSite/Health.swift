@@ -70,10 +70,10 @@ package struct Health: Sendable, Equatable {
         switch status.readiness {
         case .ready where status.awaitsVote:
             return Check(name: .ready, passes: false, reason: "a learner that waits for its vote")
-        case .ready: text = "calls are decided"
+        case .ready where status.hasFiles: text = "calls are decided"
         case .stopping: text = "the node is stopping"
         case .notReady where status.rivalry.standsBack: text = status.rivalry.reason
-        case .notReady:
+        case .ready, .notReady:
             text =
                 if let stuck = status.problems.first(where: { [.disk, .commit].contains($0.kind) })
                 {
@@ -92,7 +92,7 @@ package struct Health: Sendable, Equatable {
                     "no leader is known"
                 }
         }
-        return Check(name: .ready, passes: status.readiness == .ready, reason: text)
+        return Check(name: .ready, passes: status.isSound, reason: text)
     }
 
     private static func quorum(_ status: NodeStatus) -> Check {

@@ -120,10 +120,12 @@ struct Server: Service {
         let site = try await startSite(node, edge, terms)
         let reloads = Task { [storage] in await reload(node, edge, storage) }
         defer { reloads.cancel() }
+        let looks: Task<Void, Never> = Task { [storage] in await node.watchFiles(of: storage) }
         let manager = ServiceManager()
         manager?.attend(node)
         development?.announce(node)
         try? await gracefulShutdown()
+        looks.cancel()
         manager?.stopping()
         await shutDown(node, etcd, edge)
         // All calls are decided and the disk is closed. The remaining clean-up must not delay the
@@ -178,6 +180,7 @@ struct Server: Service {
         var options = StorageOptions()
         options.bootstrap = bootstrap
         options.level = level
+        options.watchesFiles = development == nil
         // Each member has its own checkpoint interval, so that two members seldom pause at once.
         // The others still form a quorum.
         let rank = configuration.members.firstIndex { $0.id == configuration.node } ?? 0

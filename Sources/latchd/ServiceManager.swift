@@ -115,7 +115,7 @@ final class ServiceManager: Sendable {
     static func line(_ status: NodeStatus, members: Int) -> String {
         let links = members > 1 ? "; \(status.connectedPeers.count) of \(members - 1) links up" : ""
         let term = "Raft term \(status.raft.currentTerm)\(links)"
-        if let problem = status.problems.first, problem.kind != .slow, status.readiness != .ready {
+        if let problem = status.problems.first, problem.kind != .slow, !status.isSound {
             return "not ready: a problem with \(problem.kind.rawValue), \(term)"
         }
         guard status.readiness == .ready, let leader = status.raft.leader else {

@@ -48,7 +48,10 @@ extension StageCluster {
         guard case .leaseGranted(let lease)? = granted.answer else { return 0 }
         let latch = PrimitiveName(namespace: "app", name: name)
         _ = send(
-            .acquire(Acquisition(latch, lease: lease, requestID: 1, participant: "p")), to: leader)
+            .acquire(
+                Acquisition(
+                    latch, lease: lease, requestID: 1, participant: "p",
+                    mode: Mode(hearsDrain: true))), to: leader)
         pass(seconds: 0.3)
         return lease
     }
@@ -150,22 +153,33 @@ struct SlownessTests {
         #expect(renewals.map(\.isConfirmed) == [false, true, false, true])
     }
 
-    @Test("a holder that cannot hear of its drain gets no renewal")
-    func unheardDrain() throws {
+    @Test(
+        "a stall takes no time from a drain, and no renewal from its holder",
+        arguments: [false, true])
+    func unheardDrain(preempts: Bool) throws {
         let cluster = try StageCluster(leases: 1)
-        let leases = [cluster.hold("heard"), cluster.hold("unheard")]
-        for name in ["heard", "unheard"] {
-            let latch = PrimitiveName(namespace: "app", name: name)
-            let token = try #require(cluster[1].node.machine.view(latch)?.state.fencingToken)
-            let order = DrainOrder(
-                latch, fencingToken: token, slot: 0, successor: nil, milliseconds: 15_000)
-            _ = cluster.send(.drain(order), to: 1)
-            cluster.pass(seconds: 0.5)
-            cluster.stall(cluster.numbers)
+        let (holder, rival) = (cluster.hold("a"), cluster.hold("b", ttl: 60_000))
+        let latch = PrimitiveName(namespace: "app", name: "a")
+        let token = try #require(cluster[1].node.machine.view(latch)?.state.fencingToken)
+        let order = DrainOrder(latch, fencingToken: token, successor: nil, milliseconds: 6_000)
+        let claim = Acquisition(
+            latch, lease: rival, requestID: 2, participant: "q",
+            mode: Mode(priority: 1, preemptMilliseconds: 6_000))
+        cluster.stall(cluster.numbers)
+        _ = cluster.send(preempts ? .acquire(claim) : .drain(order), to: 1)
+        for _ in 0..<4 {
+            let renewal = cluster.renew(holder, at: 1)
+            cluster.pass(seconds: 3)
+            #expect(renewal.isConfirmed)
         }
-        let renewals = leases.map { cluster.renew($0, at: 1) }
-        cluster.pass(seconds: 2)
-        #expect(renewals.map(\.isConfirmed) == [true, false])
+        cluster.stall([])
+        cluster.pass(seconds: 0.2)
+        #expect(
+            cluster[1].node.machine.drains(of: holder).first?.remainingMilliseconds ?? 0 > 5_500)
+        cluster.pass(seconds: 5.3)
+        #expect(cluster[1].node.machine.losses(of: holder)?.count == 0)
+        #expect(
+            cluster.passes(seconds: 1) { cluster[1].node.machine.losses(of: holder)?.count == 1 })
     }
 
     @Test("a leader stays if it falls silent for a moment during a stall")
@@ -181,16 +195,33 @@ struct SlownessTests {
         #expect(cluster.passes { renewal.isConfirmed } && cluster.leader == leader)
     }
 
-    @Test("a leader without a disk hands over only if the other disks work", arguments: [0, 1])
-    func handOver(furtherDisks: Int) throws {
-        let cluster = try StageCluster(leases: 1)
-        let leader = cluster.leader
+    @Test(
+        "a leader with clients and no disk hands over late, and only if the other disks work",
+        arguments: [(64 << 20, 119.5, 0), (64 << 20, 119.5, 1), (2_000, 10, 0)]
+            as [(Int, Double, Int)])
+    func handOver(backlog: Int, seconds: Double, furtherDisks: Int) throws {
+        let cluster = try StageCluster(leases: 1) { $0.raft.maximumUncommittedBytes = backlog }
+        let (_, leader) = (cluster.hold("a", ttl: 600_000), cluster.leader)
         cluster.stall([leader])
         _ = cluster.send(.renew([]), to: leader)
-        cluster.pass(seconds: 4.5)
+        cluster.pass(seconds: seconds)
+        #expect(cluster.leader == leader)
         cluster.stall([leader] + cluster.followers.suffix(furtherDisks))
-        cluster.pass(seconds: 5)
+        cluster.pass(seconds: 40)
         #expect(cluster.leader != 0 && (cluster.leader == leader) == (furtherDisks == 1))
+    }
+
+    @Test("a leader that stops on slow disks confirms renewals to its end")
+    func slowStop() throws {
+        let cluster = try StageCluster(leases: 1)
+        let lease = cluster.hold("a", ttl: 60_000)
+        cluster.sync(times: 6, seconds: 2.5)
+        let stop = cluster.loop.makePromise(of: Void.self)
+        cluster[cluster.leader].node.retire(within: .milliseconds(1_500), completing: stop)
+        cluster.pass(seconds: 0.1)
+        let renewal = cluster.renew(lease, at: cluster.followers[0])
+        cluster.pass(seconds: 1.5)
+        #expect(renewal.isConfirmed)
     }
 
     @Test("all nodes restart on slow disks, and elect a leader", arguments: [3, 5])

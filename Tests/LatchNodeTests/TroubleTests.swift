@@ -133,7 +133,8 @@ struct TroubleTests {
         }
     }
 
-    @Test("a leader whose disk hangs says so, is not ready, and hands over after five seconds")
+    @Test(
+        "an idle leader whose disk hangs says so, is not ready, and hands over after five seconds")
     func hungDisk() throws {
         let stage = try leaderWithHungDisk()
         follow(stage, for: 1_900, storing: [2, 3])

@@ -481,9 +481,9 @@ package nonisolated struct Latchd_V1_NodeStatus: @unchecked Sendable {
     set {_uniqueStorage()._snapshotIndex = newValue}
   }
 
-  /// Why the node cannot do its part, as texts for people. The keys: `disk` (a write waits too long), `commit` (it
-  /// leads, and entries wait too long for a majority), `state` (a peer has another one), `clients` (it turns new ones
-  /// away), `rival` (it meets another cluster of its name). Later versions may add keys.
+  /// Why the node cannot do its part, as texts for people. The keys: `disk` (a write waits too long, or the files are
+  /// gone), `commit` (it leads, and entries wait too long for a majority), `state` (a peer has another one), `clients`
+  /// (it turns new ones away), `rival` (it meets another cluster of its name), `slow`. Later versions may add keys.
   package var problems: Dictionary<String,String> {
     get {_storage._problems}
     set {_uniqueStorage()._problems = newValue}
@@ -515,6 +515,22 @@ package nonisolated struct Latchd_V1_NodeStatus: @unchecked Sendable {
   package var stateDigest: UInt64 {
     get {_storage._stateDigest}
     set {_uniqueStorage()._stateDigest = newValue}
+  }
+
+  /// The shorter of the node's last two disk syncs. Older versions do not report it.
+  package var syncMs: UInt64 {
+    get {_storage._syncMs ?? 0}
+    set {_uniqueStorage()._syncMs = newValue}
+  }
+  /// Returns true if `syncMs` has been explicitly set.
+  package var hasSyncMs: Bool {_storage._syncMs != nil}
+  /// Clears the value of `syncMs`. Subsequent reads from it will return its default value.
+  package mutating func clearSyncMs() {_uniqueStorage()._syncMs = nil}
+
+  /// The shortest TTL of a client, while the node has the problem `slow`. Otherwise, or without one, 0.
+  package var shortestTtlMs: UInt64 {
+    get {_storage._shortestTtlMs}
+    set {_uniqueStorage()._shortestTtlMs = newValue}
   }
 
   /// Seconds until the node's certificate or an authority above it ends, or since then if negative. 0 if the node has
@@ -1599,7 +1615,7 @@ nonisolated extension Latchd_V1_ServerProcess: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{3}problems\0\u{3}durable_index\0\u{1}sessions\0\u{1}latches\0\u{3}state_digest\0\u{4}\u{8}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0\u{3}trusted_authorities\0\u{3}trusts_old_authority\0\u{4}\u{13}certificate_warnings\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{3}problems\0\u{3}durable_index\0\u{1}sessions\0\u{1}latches\0\u{3}state_digest\0\u{3}sync_ms\0\u{3}shortest_ttl_ms\0\u{4}\u{6}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0\u{3}trusted_authorities\0\u{3}trusts_old_authority\0\u{4}\u{13}certificate_warnings\0")
 
   fileprivate class _StorageClass {
     var _id: UInt32 = 0
@@ -1620,6 +1636,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
     var _sessions: UInt64 = 0
     var _latches: UInt64 = 0
     var _stateDigest: UInt64 = 0
+    var _syncMs: UInt64? = nil
+    var _shortestTtlMs: UInt64 = 0
     var _certificateSeconds: Int64 = 0
     var _certificateWarnings: [String] = []
     var _authority: UInt64 = 0
@@ -1658,6 +1676,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       _sessions = source._sessions
       _latches = source._latches
       _stateDigest = source._stateDigest
+      _syncMs = source._syncMs
+      _shortestTtlMs = source._shortestTtlMs
       _certificateSeconds = source._certificateSeconds
       _certificateWarnings = source._certificateWarnings
       _authority = source._authority
@@ -1704,6 +1724,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         case 20: try { try decoder.decodeSingularUInt64Field(value: &_storage._sessions) }()
         case 21: try { try decoder.decodeSingularUInt64Field(value: &_storage._latches) }()
         case 22: try { try decoder.decodeSingularFixed64Field(value: &_storage._stateDigest) }()
+        case 23: try { try decoder.decodeSingularUInt64Field(value: &_storage._syncMs) }()
+        case 24: try { try decoder.decodeSingularUInt64Field(value: &_storage._shortestTtlMs) }()
         case 30: try { try decoder.decodeSingularInt64Field(value: &_storage._certificateSeconds) }()
         case 31: try { try decoder.decodeSingularFixed64Field(value: &_storage._authority) }()
         case 32: try { try decoder.decodeRepeatedStringField(value: &_storage._outdatedClients) }()
@@ -1780,6 +1802,12 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       if _storage._stateDigest != 0 {
         try visitor.visitSingularFixed64Field(value: _storage._stateDigest, fieldNumber: 22)
       }
+      try { if let v = _storage._syncMs {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 23)
+      } }()
+      if _storage._shortestTtlMs != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._shortestTtlMs, fieldNumber: 24)
+      }
       if _storage._certificateSeconds != 0 {
         try visitor.visitSingularInt64Field(value: _storage._certificateSeconds, fieldNumber: 30)
       }
@@ -1837,6 +1865,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._sessions != rhs_storage._sessions {return false}
         if _storage._latches != rhs_storage._latches {return false}
         if _storage._stateDigest != rhs_storage._stateDigest {return false}
+        if _storage._syncMs != rhs_storage._syncMs {return false}
+        if _storage._shortestTtlMs != rhs_storage._shortestTtlMs {return false}
         if _storage._certificateSeconds != rhs_storage._certificateSeconds {return false}
         if _storage._certificateWarnings != rhs_storage._certificateWarnings {return false}
         if _storage._authority != rhs_storage._authority {return false}

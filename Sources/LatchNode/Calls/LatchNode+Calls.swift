@@ -116,6 +116,9 @@ extension LatchNode {
         case .status(let reply):
             var status = currentStatus
             status.sightings = transport.sightings
+            if status.problems.contains(where: { $0.kind == .slow }) {
+                status.shortestTTLMilliseconds = machine.shortestTimeoutMilliseconds
+            }
             outbox.complete(reply, with: status)
         case .observe(let name, let minimumIndex, let sink):
             let isAdded = observe(name, minimumIndex, sink)

@@ -1,14 +1,16 @@
 import LatchMachine
 import Logging
 import NIOCore
+import NIOPosix
 import PeerTransport
 import RaftCore
+package import RaftStorage
 
 /// A reason why a node cannot do its part. The status, the page and the metrics show the same ones.
 package struct NodeProblem: Sendable, Equatable {
     /// The names are keys of the status and labels of a metric, so they never change.
     package enum Kind: String, Sendable, CaseIterable {
-        /// A write waits too long for the disk.
+        /// A write waits too long for the disk, or the data files are gone.
         case disk
         /// This node leads, and its entries wait too long for a majority.
         case commit
@@ -34,6 +36,7 @@ struct ProblemWatch {
     /// The last peer with another digest. It counts until its link goes down.
     var difference: (peer: ServerID, index: LogIndex)?
     var refusal: (reason: String, moment: Instant)?
+    var lostFile: String?
     var nextHandOver: Instant = Instant(milliseconds: 0)
     var disk: Reminder = Reminder(first: 1_000)
     var commit: Reminder = Reminder(first: 1_000)
@@ -53,6 +56,27 @@ extension LatchNode {
     /// Notes that the client port took no new connection. Any thread may call this.
     package func noteRefusedClient(because reason: String) {
         loop.execute { [self] in watch.refusal = (reason, now) }
+    }
+
+    /// Looks at the data files once a second, until the task is cancelled. A node without them runs
+    /// on, because its memory may have the last copy of the state.
+    package func watchFiles(of storage: RaftStorage) async {
+        while let files: FileWatch = storage.watch, (try? await Task.sleep(for: .seconds(1))) != nil
+        {
+            let loss: String? = try? await NIOThreadPool.singleton.runIfActive { files.findLoss() }
+            // The storage empties a file when it closes.
+            if Task.isCancelled { return }
+            loop.execute { [self] in note(lostFile: loss) }
+        }
+    }
+
+    private func note(lostFile loss: String?) {
+        guard loss != watch.lostFile else { return }
+        watch.lostFile = loss
+        guard let loss else { return logger.notice("over: the data files are gone") }
+        logger.error(
+            "the data files are gone",
+            metadata: ["reason": "\(loss)", "check": "run latchctl backup before any restart"])
     }
 
     /// How long the oldest write has waited for the disk, in milliseconds.
@@ -108,7 +132,10 @@ extension LatchNode {
         func add(_ kind: NodeProblem.Kind, _ text: String) {
             problems.append(NodeProblem(kind: kind, text: text))
         }
-        if isDiskStuck(at: now) {
+        if let loss = watch.lostFile {
+            // latchctl knows the first words.
+            add(.disk, "the data files are gone (\(loss)). Run latchctl backup before any restart")
+        } else if isDiskStuck(at: now) {
             add(.disk, "the disk has not answered for \(diskWait(at: now)) ms")
         }
         if isCommitStuck(at: now) {
@@ -173,9 +200,12 @@ extension LatchNode {
         guard raft.role == .leader, !raft.isTransferring, now >= watch.nextHandOver,
             diskDelay(at: now) > settings.thresholds.handOverMilliseconds, isDiskBehind(at: now)
         else { return }
-        // No renewal is confirmed during the election, so the other disks must be fast right now.
-        let isFast: Bool = raft.commitMilliseconds <= settings.thresholds.slowSyncMilliseconds
-        guard hasCommitted && isFast || !machine.needsLogTime else { return }
+        // No renewal is confirmed during an election, and the other disks may be the next to stop.
+        // So with clients the leader waits two minutes, unless the backlog of its disk fills up.
+        let isDue: Bool =
+            diskDelay(at: now) > 24 * settings.thresholds.handOverMilliseconds && hasCommitted
+            && raft.commitMilliseconds <= settings.thresholds.slowSyncMilliseconds
+        guard isDue || raft.isHalfFull || !machine.needsLogTime else { return }
         let patience = settings.raft.electionTimeoutMilliseconds.lowerBound
         let able = raft.status.followers.count { follower in
             raft.configuration.voters.contains(follower.id) && !follower.isUnreachable

@@ -43,6 +43,7 @@ extension LatchNode {
             rivalry: peers.rivalWatch.rivalry,
             keys: machine.keyCount, keyWatches: watchers.keys.count,
             storedBytes: (raft.snapshot?.data.count ?? 0) + raft.log.payloadBytes,
-            hasCommittedVote: voters.contains(settings.server))
+            hasCommittedVote: voters.contains(settings.server), hasFiles: watch.lostFile == nil,
+            syncMilliseconds: meters.syncMilliseconds)
     }
 }

@@ -38,8 +38,16 @@ package struct NodeStatus: Sendable {
     package var storedBytes: Int = 0
     /// Whether the committed members give this node a vote.
     package var hasCommittedVote: Bool = true
+    /// False if a restart would not find the data.
+    package var hasFiles: Bool = true
+    package var syncMilliseconds: UInt64 = 0
+    /// The shortest TTL of a client. Only a node with a slow disk tells it, on request.
+    package var shortestTTLMilliseconds: UInt64?
     /// This process, and those at the ends of its links. Only the answer to a request has them.
     package var sightings: [ProcessSighting] = []
+
+    /// The readiness that operators see. A node without its files still serves its clients.
+    package var isSound: Bool { readiness == .ready && hasFiles }
 
     /// The servers that have a successor. They keep their vote until it takes their place.
     package var replaced: [Member] {

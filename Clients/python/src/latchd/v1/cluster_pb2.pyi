@@ -309,7 +309,7 @@ class MemberStatus(_message.Message):
     def __init__(self, id: _Optional[int] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., linked: bool = ..., role: _Optional[_Union[MemberRole, str]] = ..., leaving: bool = ..., replication: _Optional[_Union[Replication, _Mapping]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ["authority", "certificate_problem", "certificate_seconds", "certificate_warnings", "commit_index", "configuration_age_ms", "configuration_problem", "current_term", "durable_index", "id", "insecure", "known_level", "last_applied", "last_log_index", "latches", "leader_id", "level", "outdated_clients", "problems", "ready", "role", "sessions", "snapshot_index", "state_digest", "trusted_authorities", "trusts_old_authority", "uptime_ms", "version"]
+    __slots__ = ["authority", "certificate_problem", "certificate_seconds", "certificate_warnings", "commit_index", "configuration_age_ms", "configuration_problem", "current_term", "durable_index", "id", "insecure", "known_level", "last_applied", "last_log_index", "latches", "leader_id", "level", "outdated_clients", "problems", "ready", "role", "sessions", "shortest_ttl_ms", "snapshot_index", "state_digest", "sync_ms", "trusted_authorities", "trusts_old_authority", "uptime_ms", "version"]
     class ProblemsEntry(_message.Message):
         __slots__ = ["key", "value"]
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -339,8 +339,10 @@ class NodeStatus(_message.Message):
     READY_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
+    SHORTEST_TTL_MS_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_INDEX_FIELD_NUMBER: _ClassVar[int]
     STATE_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    SYNC_MS_FIELD_NUMBER: _ClassVar[int]
     TRUSTED_AUTHORITIES_FIELD_NUMBER: _ClassVar[int]
     TRUSTS_OLD_AUTHORITY_FIELD_NUMBER: _ClassVar[int]
     UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
@@ -367,13 +369,15 @@ class NodeStatus(_message.Message):
     ready: bool
     role: Role
     sessions: int
+    shortest_ttl_ms: int
     snapshot_index: int
     state_digest: int
+    sync_ms: int
     trusted_authorities: _containers.RepeatedScalarFieldContainer[int]
     trusts_old_authority: bool
     uptime_ms: int
     version: str
-    def __init__(self, id: _Optional[int] = ..., version: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., ready: bool = ..., uptime_ms: _Optional[int] = ..., level: _Optional[int] = ..., known_level: _Optional[int] = ..., current_term: _Optional[int] = ..., leader_id: _Optional[int] = ..., commit_index: _Optional[int] = ..., last_applied: _Optional[int] = ..., last_log_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., problems: _Optional[_Mapping[str, str]] = ..., durable_index: _Optional[int] = ..., sessions: _Optional[int] = ..., latches: _Optional[int] = ..., state_digest: _Optional[int] = ..., certificate_seconds: _Optional[int] = ..., certificate_warnings: _Optional[_Iterable[str]] = ..., authority: _Optional[int] = ..., outdated_clients: _Optional[_Iterable[str]] = ..., certificate_problem: _Optional[str] = ..., insecure: bool = ..., configuration_age_ms: _Optional[int] = ..., configuration_problem: _Optional[str] = ..., trusted_authorities: _Optional[_Iterable[int]] = ..., trusts_old_authority: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., version: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., ready: bool = ..., uptime_ms: _Optional[int] = ..., level: _Optional[int] = ..., known_level: _Optional[int] = ..., current_term: _Optional[int] = ..., leader_id: _Optional[int] = ..., commit_index: _Optional[int] = ..., last_applied: _Optional[int] = ..., last_log_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., problems: _Optional[_Mapping[str, str]] = ..., durable_index: _Optional[int] = ..., sessions: _Optional[int] = ..., latches: _Optional[int] = ..., state_digest: _Optional[int] = ..., sync_ms: _Optional[int] = ..., shortest_ttl_ms: _Optional[int] = ..., certificate_seconds: _Optional[int] = ..., certificate_warnings: _Optional[_Iterable[str]] = ..., authority: _Optional[int] = ..., outdated_clients: _Optional[_Iterable[str]] = ..., certificate_problem: _Optional[str] = ..., insecure: bool = ..., configuration_age_ms: _Optional[int] = ..., configuration_problem: _Optional[str] = ..., trusted_authorities: _Optional[_Iterable[int]] = ..., trusts_old_authority: bool = ...) -> None: ...
 
 class PauseRequest(_message.Message):
     __slots__ = ["by", "for_ms", "latch", "reason"]
