@@ -8,7 +8,8 @@ struct OkToStop: AsyncParsableCommand {
         commandName: "ok-to-stop", abstract: "Says whether the cluster can spare these nodes now.",
         discussion: """
             The answer is yes if a majority of the voters is left that work and reach each other. It reserves \
-            nothing, so name all nodes that you will stop together. It needs no right.
+            nothing, so name all nodes that you will stop together. On slow disks, the leader may stop only \
+            if all TTLs outlast an election. It needs no right.
 
             Examples:
               latchctl members ok-to-stop 2

@@ -79,7 +79,10 @@ struct RemoveMember: AsyncParsableCommand {
 
     @OptionGroup var telling: TellingOptions
 
-    @Flag(help: "Remove it even if the others cannot stand one more loss then.")
+    @Flag(
+        help:
+            "Remove it even if the others cannot stand one more loss then, or if their disks are slow."
+    )
     var force = false
 
     @Flag(help: "Succeed for a node that is no member, so that a script can repeat the command.")
@@ -88,6 +91,10 @@ struct RemoveMember: AsyncParsableCommand {
     func run() async throws {
         try await cluster.withCluster { cluster in
             for node in nodes {
+                if !force, let harm = (try? await cluster.status())?.harm(ofRemoving: node) {
+                    Console.complain("latchctl: node \(node) leads. \(harm) --force removes it.")
+                    throw Exit.failure
+                }
                 do {
                     try await cluster.removeMember(node, force: force)
                 } catch let error as LatchError where ifMember && error.code == .refused {
@@ -143,6 +150,12 @@ struct ResizeMembers: AsyncParsableCommand {
 }
 
 extension ClusterStatus {
+    fileprivate func harm(ofRemoving node: UInt32) -> String? {
+        guard let view, view.leaderID == node else { return nil }
+        let others: [MemberStatus] = view.members.filter { $0.standing == .voter && $0.id != node }
+        return harm(ofElectionAmong: others.map(\.id))
+    }
+
     /// The answer of the leader, else of the first node that answered.
     fileprivate var view: NodeStatus? { leader ?? nodes.lazy.compactMap(\.status).first }
 

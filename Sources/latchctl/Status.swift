@@ -201,6 +201,7 @@ private func names(_ ids: [UInt32]) -> String {
 
 /// Names the worst problem of a node in a few words. Nil if it has none of its own.
 private func alarm(of own: NodeStatus, in status: ClusterStatus) -> String? {
+    if own.lacksFiles { return "FILES ARE GONE" }
     let kinds = status.problems(of: own.id).map(\.kind)
     let alarms: KeyValuePairs<String, String> = [
         "disk": "DISK HANGS", "state": "STATE DIFFERS", "commit": "CANNOT COMMIT",
@@ -246,6 +247,10 @@ private func verdict(_ status: ClusterStatus) -> String {
         let place = status.leader == nil ? " (not reachable from here)" : ""
         return "\(name)node \(leader) leads in Raft term \(status.currentTerm)\(place)\(counts)."
     case .noQuorum(let leader, let followers, let needed):
+        if status.nodes.contains(where: { $0.status?.lacksFiles == true }) {
+            return
+                "\(name)DATA AT RISK: restart no node before latchctl backup has saved the state."
+        }
         if let failure = status.trial?.failure {
             return
                 "\(name)CANNOT COMMIT: node \(leader) leads in Raft term \(status.currentTerm), but a write "

@@ -95,6 +95,25 @@ struct MemberVerdictTests {
         #expect(stop([2], nodes) == .no)
     }
 
+    @Test("on slow disks the leader may stop only if each TTL outlasts the election")
+    func slowDisks() {
+        func nodes(_ syncs: Int..., ttl: Int?) -> [NodeStatus] {
+            var nodes: [NodeStatus] = cluster(voters: UInt32(syncs.count))
+            for (place, sync) in syncs.enumerated() {
+                nodes[place].sync = .milliseconds(sync)
+                if sync > 250 { nodes[place].shortestTTL = ttl.map { .seconds($0) } }
+            }
+            return nodes
+        }
+        #expect(stop([1], nodes(5, 5, 1_200, ttl: 20)) == .no)
+        #expect(stop([1], [nodes(1_200, 1_200, 1_200, ttl: 20)[0]]) == .no)
+        #expect(stop([2], nodes(1_200, 1_200, 1_200, ttl: 20)) == .yes)
+        #expect(stop([1], nodes(1_200, 1_200, 1_200, ttl: 21)) == .yes)
+        #expect(stop([1], nodes(1_200, 1_200, 1_200, ttl: nil)) == .yes)
+        #expect(stop([1], nodes(1_200, 5, 5, ttl: 1)) == .yes)
+        #expect(stop([1], nodes(5, 5, 5, 5, 1_200, ttl: 10)) == .yes)
+    }
+
     @Test("an election is no loss of the majority")
     func election() {
         #expect(stop([1], [Sample.node(2, leader: nil, links: [3])]) == .no)

@@ -83,8 +83,9 @@ struct PaintTests {
         #expect(bare(text) == doctorText(report, diagnosis))
         #expect(
             text.contains("node n1:1  " + yellow("not reachable from here: refused")), "\(text)")
-        #expect(text.contains(green("ok  ") + " a renewal"), "\(text)")
-        #expect(text.contains(yellow("WARN") + " an election"), "\(text)")
+        let good = Diagnosis(ttl: .seconds(3), renewal: report.write, disk: nil)
+        #expect(doctorText(report, good, paint).contains(green("ok  ") + " with syncs"))
+        #expect(text.contains(yellow("WARN") + " with syncs"), "\(text)")
         #expect(text.contains(red("BAD ") + " fsync"), "\(text)")
     }
 

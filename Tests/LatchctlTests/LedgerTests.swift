@@ -150,14 +150,18 @@ struct LedgerTests {
 struct DiagnosisTests {
     private func spread(_ milliseconds: Int) -> Spread? { Spread([.milliseconds(milliseconds)]) }
 
-    @Test("the slower the writes, the worse for a TTL")
-    func writes() {
-        func level(_ milliseconds: Int) -> Diagnosis.Level {
-            Diagnosis(ttl: .seconds(9), renewal: spread(milliseconds), disk: nil).worst
+    @Test(
+        "a TTL needs 3 s and 15 syncs; writes stand in for a slow network and for older nodes",
+        arguments: [(5, 30, 3), (700, 1_400, 13), (2_500, 5_000, 40), (5, 400, 6), (nil, 700, 13)]
+            as [(Int?, Int, Int)])
+    func writes(sync: Int?, write: Int, seconds: Int) {
+        func level(_ ttl: Duration) -> Diagnosis.Level {
+            Diagnosis(
+                ttl: ttl, renewal: spread(write), sync: sync.map { .milliseconds($0) }, disk: nil
+            ).worst
         }
-        #expect(level(10) == .good)
-        #expect(level(1_100) == .warning)
-        #expect(level(3_100) == .bad)
+        #expect(level(.seconds(seconds)) == .good)
+        #expect(level(.seconds(seconds) - .milliseconds(1)) == .warning)
     }
 
     @Test("a slow disk is bad for a node, a short TTL deserves a warning")

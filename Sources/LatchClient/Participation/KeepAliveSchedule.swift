@@ -17,6 +17,14 @@ package struct KeepAliveSchedule: Hashable, Sendable {
     package static let shortest: Duration = .milliseconds(10)
     package static let longest: Duration = .seconds(86_400)
 
+    /// The shortest TTL that outlasts the leader's death: 3 s plus 15 syncs, in whole seconds.
+    ///
+    /// An election takes up to a second and five syncs. It must fit between a renewal and the
+    /// SIGTERM of `latchctl run`, which are about a third of the TTL apart.
+    package static func safeTTL(sync: Duration) -> Duration {
+        .seconds(3 + min(sync * 15, longest).components.seconds)
+    }
+
     /// `longestAttempt` and `longestPeriod` are the upper bounds for `lateness` and `period`.
     package init(ttl: Duration, longestAttempt: Duration, longestPeriod: Duration = longest) {
         self.ttl = ttl

@@ -140,7 +140,7 @@ extension LatchCluster {
     }
 
     /// Asks the nodes that have answered. The others would cost their time limit again.
-    private func askAgain(_ old: ClusterStatus) async -> ClusterStatus {
+    package func askAgain(_ old: ClusterStatus) async -> ClusterStatus {
         await withTaskGroup(of: (Int, ClusterStatus.Node).self) { [calls] group in
             for (place, node) in old.nodes.enumerated() where node.status != nil {
                 guard let endpoint = node.endpoint else { continue }
@@ -162,6 +162,8 @@ extension LatchCluster {
 }
 
 extension NodeStatus {
+    package var lacksFiles: Bool { problems["disk"]?.hasPrefix("the data files") == true }
+
     /// The number of voters that a commit needs.
     var majority: Int { (members + replaced).count { $0.standing == .voter } / 2 + 1 }
 }

@@ -78,6 +78,10 @@ extension ClusterStatus {
         guard survivesChange(stopping: ids, left: left, view) else {
             return refusal(["The voters are changing. Wait for that with --wait."])
         }
+        if let leader = view.leaderID, ids.contains(leader), let harm = harm(ofElectionAmong: left)
+        {
+            return refusal([harm, "Wait for faster disks with --wait, or raise that TTL."])
+        }
         var result: Verdict =
             strangers.isEmpty
             ? Verdict(outcome: .yes, lines: ["Yes: \(named) may stop. \(count)"])
@@ -86,6 +90,22 @@ extension ClusterStatus {
             noteUnasked(among: left, in: &result)
         }
         return result
+    }
+
+    /// Says why an election among these voters can end the work of holders. Nil if it cannot.
+    package func harm(ofElectionAmong ids: [UInt32]) -> String? {
+        guard let view = witness else { return nil }
+        // Nodes often share their storage, so one that does not tell is like the witness.
+        let syncs: [Duration] = ids.compactMap { answer(of: $0)?.sync ?? view.sync }.sorted()
+        guard let sync: Duration = syncs.prefix(view.majority).last, sync > .milliseconds(250),
+            let ttl: Duration = nodes.compactMap(\.status?.shortestTTL).min()
+        else { return nil }
+        let safe: Duration = KeepAliveSchedule.safeTTL(sync: sync)
+        guard ttl < safe else { return nil }
+        return """
+            A disk sync takes \(milliseconds(sync)) ms, so an election can end work with a TTL below \
+            \(milliseconds(safe)) ms. A client has \(milliseconds(ttl)) ms.
+            """
     }
 
     /// Says whether these members work, and vote if they are to. No number means all members.
@@ -119,7 +139,9 @@ extension ClusterStatus {
         if isConnected {
             // Holders keep their latches while only the disks stand still.
             let cause: String =
-                health == .noLeader ? "the voters are electing a leader" : "writes are stuck"
+                answers.contains(where: \.lacksFiles)
+                ? "data files are gone"
+                : health == .noLeader ? "the voters are electing a leader" : "writes are stuck"
             return Verdict(outcome: .no, lines: ["Not now: \(cause). See latchctl status."])
         }
         let asked: String = Self.names(answers.map(\.id))

@@ -73,6 +73,10 @@ public struct NodeStatus: Sendable, Hashable {
     public var replaced: [MemberStatus] = []
     /// Nil unless the client has asked in order to compare the nodes.
     var identity: NodeIdentity?
+    /// The time of a disk sync. Nil if the node's version does not report it.
+    package var sync: Duration?
+    /// The shortest TTL of a client. Only a node with a slow disk reports it.
+    var shortestTTL: Duration?
 }
 
 /// The certificate of a node, and those of its clients.
@@ -180,6 +184,8 @@ extension NodeStatus {
         }
         problems = node.problems
         durableIndex = node.hasDurableIndex ? node.durableIndex : nil
+        sync = node.hasSyncMs ? .milliseconds(UInt32(clamping: node.syncMs)) : nil
+        shortestTTL = node.shortestTtlMs == 0 ? nil : .milliseconds(node.shortestTtlMs)
         size = response.size == 0 ? nil : Int(response.size)
         replaced = response.replaced.map(MemberStatus.init)
     }

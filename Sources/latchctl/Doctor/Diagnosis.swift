@@ -37,11 +37,13 @@ struct Diagnosis: Hashable {
     /// - Parameters:
     ///   - ttl: The TTL to judge.
     ///   - renewal: The time of a write through the leader to the disks of a majority.
+    ///   - sync: The time of a sync on the slowest voter. Nil: no node reports it.
     ///   - disk: The time of an fsync on this machine. Nil: not measured.
     ///   - unreached: The number of endpoints, of `total`, that did not answer.
     ///   - troubles: The sentences about nodes that cannot do their part.
     init(
-        ttl: Duration, renewal: Spread?, disk: Spread?, unreached: Int = 0, of total: Int = 0,
+        ttl: Duration, renewal: Spread?, sync: Duration? = nil, disk: Spread?, unreached: Int = 0,
+        of total: Int = 0,
         troubles: [(text: String, tone: Tone)] = []
     ) {
         self.ttl = ttl
@@ -54,16 +56,9 @@ struct Diagnosis: Hashable {
                 others. latchctl status shows whether the nodes are up.
                 """)
         }
-        if let renewal { judge(renewal) }
-        if ttl < Self.electionTimeout * 2 + Self.grace {
-            add(
-                .warning,
-                """
-                an election may take \(readable(Self.electionTimeout * 2)), and no renewal is acknowledged meanwhile. \
-                With a TTL of \(readable(ttl)), holders go into jeopardy then and may stop, although the cluster would \
-                wait for them.
-                """)
-        }
+        // A write may wait for one other sync before its own. More than that is a slow network.
+        let write: Duration = .microseconds(renewal?.p50Us ?? 0)
+        judge(sync: sync.map { max($0, write / 2) } ?? write)
         if let disk { judge(disk: disk) }
     }
 
@@ -71,34 +66,12 @@ struct Diagnosis: Hashable {
         findings.append(Finding(level: level, text: text))
     }
 
-    /// The next renewal is due within a third of the TTL, and one more attempt must fit before the
-    /// deadline. Each of them may take as long as the longest write.
-    private mutating func judge(_ renewal: Spread) {
-        let period = ttl / 3
-        let longest = Duration.microseconds(renewal.maxUs)
-        if longest > period {
-            add(
-                .bad,
-                """
-                the longest write took \(readable(longest)), more than a third of the TTL (\(readable(period))). \
-                Holders will lose latches without a fault. Use a TTL of at least \(readable(longest * 9)).
-                """)
-        } else if longest > period / 3 {
-            add(
-                .warning,
-                """
-                the longest write took \(readable(longest)), more than a ninth of the TTL. One more lost packet makes \
-                a renewal late. A TTL of \(readable(longest * 9)) is safe.
-                """)
-        } else {
-            let due: Duration = KeepAliveSchedule(ttl: ttl, longestAttempt: ttl).period
-            add(
-                .good,
-                """
-                a renewal is due every \(readable(due)), and the longest write took \(readable(longest)): \
-                \(Int(period / longest)) times as fast as necessary.
-                """)
-        }
+    private mutating func judge(sync: Duration) {
+        let safe: Duration = KeepAliveSchedule.safeTTL(sync: sync)
+        let rule: String =
+            "with syncs of \(readable(sync)), a TTL of \(readable(safe)) or more outlasts an election."
+        guard ttl < safe else { return add(.good, rule) }
+        add(.warning, "\(rule) With \(readable(ttl)), the leader's death can end healthy work.")
     }
 
     private mutating func judge(disk: Spread) {

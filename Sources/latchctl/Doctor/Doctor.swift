@@ -11,8 +11,8 @@ struct Doctor: AsyncParsableCommand {
         discussion: """
             latchctl measures how long each node takes to answer, and how long a write takes. The writes change \
             nothing. With --directory it also measures how long the disk takes to make 4 KiB durable: use this on a \
-            node's machine, with the node's data directory. Then latchctl shows whether renewals are in danger of \
-            being late, and how long the next holder waits at most.
+            node's machine, with the node's data directory. Then latchctl shows whether the TTL outlasts an \
+            election, and how long the next holder waits at most.
 
             Examples:
               latchctl doctor
@@ -81,8 +81,14 @@ struct Doctor: AsyncParsableCommand {
                 for trouble in status.troubles { Console.complain(trouble.text) }
                 throw error
             }
+            // The nodes have measured their syncs during those writes.
+            let voters: [NodeStatus] = await cluster.askAgain(status).nodes.compactMap(\.status)
+                .filter { node in
+                    node.members.contains { $0.id == node.id && $0.standing == .voter }
+                }
             let diagnosis = Diagnosis(
-                ttl: ttl.duration, renewal: report.write, disk: report.disk,
+                ttl: ttl.duration, renewal: report.write, sync: voters.compactMap(\.sync).max(),
+                disk: report.disk,
                 unreached: report.nodes.count { $0.spread == nil }, of: report.nodes.count,
                 troubles: status.findings)
             output.show(doctorText(report, diagnosis, .output), doctorJSON(report, diagnosis))
@@ -184,7 +190,7 @@ func doctorText(
         """
         With a TTL of \(readable(report.ttl)), the next participant holds the latch between \(readable(report.ttl)) \
         and \(readable(diagnosis.takeoverBound)) after the last renewal of a dead holder. If the cluster's leader dies \
-        too, this takes up to \(readable(diagnosis.takeoverBoundWithElection)), with the default timeouts of the nodes.
+        too, this takes up to \(readable(diagnosis.takeoverBoundWithElection)), with fast disks and default timeouts.
         """,
     ]
     return lines.joined(separator: "\n")

@@ -54,7 +54,7 @@ check_rollout() {
         get "pods/$(pod_of "$node")" || return 0
         [ "$(field checksum/pod)" = "$POD_CHECKSUM" ] || may_stop "$pods" "$node" ||
             refuse "this change restarts $(pod_of "$node"), and the cluster cannot spare node $node now." "$cause" \
-                "Repeat it when all pods are ready." \
+                "Repeat it when all pods are ready, and that cause has passed." \
                 "If only new values mend a pod, upgrade with skipCheck=true, and delete each pod that is not ready."
     done
 }
@@ -83,7 +83,9 @@ if [ "$STOPPED" -le $((REPLICAS / 2)) ] && get "statefulsets/$NAME"; then
     # An election is no lost majority.
     ready=$(ready_nodes "$pods")
     if [ "$(echo "$ready" | wc -w)" != "$pods" ]; then
-        may_stop "$pods" "$pods" || true
+        may_stop "$pods" "$pods" || case $cause in
+            "Not now: data files are gone"*) refuse "a restart would lose the state. Make a backup first." "$cause" ;;
+        esac
         ready=$(ready_nodes "$pods")
     fi
     if [ -n "$ready" ]; then

@@ -275,6 +275,50 @@ def test_an_election_ends_in_time_and_before_that_of_etcd(new_stage, seconds, ro
     assert ours < theirs
 
 
+def ask(nodes, *words):
+    return subprocess.run([f"{nodes.programs}/latchctl", *map(str, words), "--timeout=30s"], env=nodes.environment(),
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+
+
+@pytest.mark.parametrize(("seconds", "ttl"), [(0.005, 3), (0.7, 13), (2.5, 40)])
+def test_the_advised_ttl_outlasts_the_leader(new_stage, seconds, ttl):
+    stage = new_stage(has_faulty_disks=True, ttl=ttl)
+    nodes, programs = stage.nodes, [one for way in ("list", "name") for one in stage.programs(way, stage.kinds, stage.nodes.ids)]
+    holders = holders_of(stage, programs, 10)
+    for fault in ("kill", "freeze", "stop"):
+        with delayed(stage, nodes.ids, seconds):
+            leader = nodes.await_leader()
+            if fault == "kill":
+                advice = ask(nodes, "doctor", "--samples=1").stdout
+                # The real sync adds to the delay, so the advice may be a second longer.
+                assert any(f"a TTL of {one}.0 s or more" in advice for one in (ttl, ttl + 1)), advice
+            else:
+                answer = ask(nodes, "members", "ok-to-stop", leader, "--wait=1m")
+                assert answer.returncode == 0, answer.stdout
+            stage.begin(f"{fault} of the leader, node {leader}; each sync takes {seconds} s")
+            getattr(nodes, fault)(leader)
+            # Each holder renews or loses in this time.
+            time.sleep(ttl)
+        if fault == "freeze":
+            nodes.kill(leader)
+        nodes.resume(leader)
+        stage.verdicts += (held := kept(stage, holders))
+        stage.figures[f"syncs of {seconds} s, a TTL of {ttl} s, {fault} of the leader: holders that lost"] = figure(held)
+    judge(stage)
+
+
+def test_no_planned_step_begins_an_election_that_outlasts_a_ttl(new_stage):
+    stage = new_stage(has_faulty_disks=True)
+    holders_of(stage, stage.programs("list", ["run"], stage.nodes.ids), 1)
+    nodes, leader = stage.nodes, stage.nodes.await_leader()
+    with delayed(stage, nodes.ids, 1.2):
+        assert ask(nodes, "members", "ok-to-stop", others(stage, [leader])[0], "--wait=1m").returncode == 0
+        for verb, status in {"ok-to-stop": 4, "remove": 1}.items():
+            answer = ask(nodes, "members", verb, leader)
+            assert answer.returncode == status and "an election can end work" in answer.stdout, answer.stdout
+    nodes.latchctl("members", "ok-to-stop", str(leader), "--wait=1m")
+
+
 @pytest.mark.parametrize("scene", [stall, power, packets])
 def test_holders_work_on_and_alone(new_stage, scene):
     play_beside_etcd(new_stage, scene)

@@ -116,14 +116,14 @@ def test_a_start_fails_and_the_node_comes_back_when_the_cause_has_passed(system,
                    input=CLOCK, text=True, check=True)
     system.run(f"""set -e; systemctl stop latchd; rm -r {DATA}; systemctl set-environment LD_PRELOAD=/opt/clock.so
         ip address add 192.0.2.1/32 dev lo; echo 192.0.2.1 one.test >> /etc/hosts
-        cd /root; latchctl init service one.test
+        cd /opt; latchctl init service one.test
         sed -i '/^listen:/d; $a listen: {{peer: "one.test:7301"}}' node-1/node1.yaml
         latchd-bootstrap node-1; latchctl run --tls admin before -- true; systemctl stop latchd""")
     system.run(f"{begin} && {{ timeout 60 systemctl start latchd; [ $? = 1 ]; }}")
     system.shows("latchd", f"ExecMainStatus={status}")
     system.run(end)
     system.shows("latchd", "ActiveState=active")
-    system.soon("latchctl history --tls /root/admin before")
+    system.soon("latchctl history --tls /opt/admin before")
 
 
 def test_a_failed_write_keeps_the_node_down(system):
