@@ -36,7 +36,7 @@ package final class FileWatch: Sendable {
         self.keptBytes = keptBytes
     }
 
-    /// Call this before each commit. An older copy of the files shows only until then.
+    /// Call this before a commit. An older copy of the files shows only until then.
     func expect(sequence: UInt64) throws(StorageFailure) {
         guard try watermark.read() != sequence else { return }
         overwritten.withLock { $0 = $0 ?? directory.watermark }

@@ -26,6 +26,7 @@ struct Writer: Sendable {
             database, state: state, watermark: watermark, options: options)
         let checkpointer = Checkpointer(database, options: options)
         var awaiting: [@Sendable () -> Void] = []
+        var nextLook: ContinuousClock.Instant = .now
         while let (persists, preparations) = queue.takeAll(waits: !writer.isPreparing) {
             for (image, done) in preparations {
                 try writer.prepare(image)
@@ -33,7 +34,10 @@ struct Writer: Sendable {
             }
             var batch = MergedBatch(after: writer.state)
             for persist in persists { try batch.add(persist) }
-            try watch?.expect(sequence: writer.state.sequence)
+            if ContinuousClock.now >= nextLook {
+                nextLook = .now + .milliseconds(50)
+                try watch?.expect(sequence: writer.state.sequence)
+            }
             try checkpointer.commitWillBegin()
             try writer.commit(batch)
             if !persists.isEmpty { onPersisted(batch.newestID) }
