@@ -20,6 +20,8 @@ package final class FileWatch: Sendable {
     private let keptBytes: Int
     /// Later writes can hide this damage, but do not repair it.
     private let overwritten: Mutex<String?> = Mutex(nil)
+    /// The last known end of the write-ahead log: SQLite's count of its restarts, and its frames.
+    private let logEnd: Mutex<(round: UInt32, frames: Int)> = Mutex((0, 0))
 
     init(_ directory: DataDirectory, _ watermark: Watermark, keptBytes: Int) throws(StorageFailure)
     {
@@ -34,12 +36,6 @@ package final class FileWatch: Sendable {
         self.watermark = watermark
         self.directory = directory
         self.keptBytes = keptBytes
-    }
-
-    /// Call this before a commit. An older copy of the files shows only until then.
-    func expect(sequence: UInt64) throws(StorageFailure) {
-        guard try watermark.read() != sequence else { return }
-        overwritten.withLock { $0 = $0 ?? directory.watermark }
     }
 
     /// Says what has happened to the files; nil if nothing has. It may wait for the disk.
@@ -59,6 +55,26 @@ package final class FileWatch: Sendable {
         try copy.watermark.synchronize()
     }
 
+    /// Whether an older copy was written over the write-ahead log. A frame is current if it has the
+    /// salt of the header (SQLite's "Database File Format", section 4.1).
+    private func hasGoneBack(_ log: PrivateFile) throws(StorageFailure) -> Bool {
+        let header: [UInt8] = try log.read(limit: 24)
+        guard header.count == 24 else { return false }
+        func number(at place: Int) -> UInt32 {
+            header[place..<place + 4].reduce(0) { $0 << 8 | UInt32($1) }
+        }
+        let (frameBytes, round): (Int, UInt32) = (24 + Int(number(at: 8)), number(at: 12))
+        let old: (round: UInt32, frames: Int) = logEnd.withLock { $0 }
+        var frames: Int = round == old.round ? max(old.frames - 1, 0) : 0
+        while try log.read(limit: 8, at: 40 + frames * frameBytes)[...] == header[16...] {
+            frames += 1
+        }
+        // SQLite may have restarted the log meanwhile.
+        guard try log.read(limit: 24) == header else { return false }
+        logEnd.withLock { $0 = (round, frames) }
+        return (round, frames) < old
+    }
+
     private func compareFiles() -> String? {
         known.withLock { (files: inout [Known]) -> String? in
             for (place, old) in files.enumerated() {
@@ -72,6 +88,9 @@ package final class FileWatch: Sendable {
                 else { return "\(path) was replaced" }
                 let head: [UInt8] = (try? old.file.read(limit: old.head.count)) ?? old.head
                 if head != old.head || status.st_size < min(old.status.st_size, off_t(keptBytes)) {
+                    overwritten.withLock { $0 = $0 ?? path }
+                }
+                if path == directory.writeAheadLog, (try? hasGoneBack(old.file)) == true {
                     overwritten.withLock { $0 = $0 ?? path }
                 }
                 files[place].status = status

@@ -38,11 +38,12 @@ final class PrivateFile: Sendable {
         _ = calls.lock(descriptor, LOCK_UN)
     }
 
-    /// Reads the first bytes, at most `limit`.
-    func read(limit: Int) throws(StorageFailure) -> [UInt8] {
+    /// Reads at most `limit` bytes.
+    func read(limit: Int, at offset: Int = 0) throws(StorageFailure) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: limit)
         let count = bytes.withUnsafeMutableBytes { bytes in
-            bytes.baseAddress.map { calls.read(descriptor, into: $0, count: limit, offset: 0) } ?? 0
+            bytes.baseAddress.map { calls.read(descriptor, into: $0, count: limit, offset: offset) }
+                ?? 0
         }
         guard count >= 0 else { throw .posix(errno, at: path) }
         return Array(bytes.prefix(count))

@@ -26,7 +26,6 @@ struct Writer: Sendable {
             database, state: state, watermark: watermark, options: options)
         let checkpointer = Checkpointer(database, options: options)
         var awaiting: [@Sendable () -> Void] = []
-        var nextLook: ContinuousClock.Instant = .now
         while let (persists, preparations) = queue.takeAll(waits: !writer.isPreparing) {
             for (image, done) in preparations {
                 try writer.prepare(image)
@@ -34,10 +33,6 @@ struct Writer: Sendable {
             }
             var batch = MergedBatch(after: writer.state)
             for persist in persists { try batch.add(persist) }
-            if ContinuousClock.now >= nextLook {
-                nextLook = .now + .milliseconds(50)
-                try watch?.expect(sequence: writer.state.sequence)
-            }
             try checkpointer.commitWillBegin()
             try writer.commit(batch)
             if !persists.isEmpty { onPersisted(batch.newestID) }

@@ -48,9 +48,20 @@ def test_nodes_without_files_refuse_a_stop_and_give_a_backup(nodes):
 
 
 @pytest.mark.parametrize("mishap", [f"rm {LOG}", "rm data1/latchd.watermark", f": > {LOG}", f"truncate -s 4096 {DATABASE}",
-                                    "mv data1 away && cp -a away data1", "cat older/latchd.watermark 1<> data1/latchd.watermark"])
+                                    "mv data1 away && cp -a away data1"])
 def test_a_node_reports_files_that_are_no_longer_its_own(node, mishap):
-    assert shell(node, f"cp -a data1 older && latchctl run job -- true && {mishap}").returncode == 0
+    assert shell(node, mishap).returncode == 0
+    await_loss(node)
+
+
+def test_a_node_reports_an_older_log_of_the_same_size(node):
+    assert shell(node, f"cp {LOG} older && latchctl run job -- true").returncode == 0
+    # This report shows that the node has seen the newer log.
+    shell(node, "mv data1/latchd.watermark .")
+    await_loss(node)
+    shell(node, "mv latchd.watermark data1")
+    node.wait()
+    shell(node, f"truncate -r {LOG} older && cat older 1<> {LOG}")
     await_loss(node)
 
 
