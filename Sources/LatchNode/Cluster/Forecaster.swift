@@ -57,8 +57,12 @@ final class Forecaster: @unchecked Sendable {
         let isLate: Bool =
             node.leadership.isServing
             && node.commitWait(at: now) >= node.settings.thresholds.lateCommitMilliseconds
-        node.duties.clock.isHeld =
-            isLate && unheardDrain > node.lastApplied && term == node.raft.currentTerm
+        if unheardDrain > 0 {
+            if unheardDrain <= node.lastApplied || term != node.raft.currentTerm {
+                unheardDrain = 0
+            }
+            node.duties.clock.isHeld = isLate && unheardDrain > 0
+        }
         guard isLate || forecast != nil, phase == .idle || phase == .applied else { return }
         let serves: Bool = node.isReadyToServe && node.hasAppliedInTerm
         if let old = forecast,
@@ -89,7 +93,6 @@ final class Forecaster: @unchecked Sendable {
         }
         let applied: LatchMachine = node.machine
         let start: LatchMachine = forecast.take()?.machine ?? applied
-        if term != node.raft.currentTerm { unheardDrain = 0 }
         (phase, term) = (.applying, node.raft.currentTerm)
         // On disks that are always slow, frequent preemptions would stop log time for everybody.
         let isFast: Bool =

@@ -158,12 +158,15 @@ extension LatchNode {
 
     /// Logs a disk or a commit that is stuck, and hands over if that helps. Runs in every turn.
     func watchProblems(at now: Instant) {
-        let hasCommitted: Bool = watch.progress?.index != raft.commitIndex
+        let (commitIndex, last): (LogIndex, LogIndex) = askRaft {
+            ($0.commitIndex, $0.log.lastIndex)
+        }
+        let hasCommitted: Bool = watch.progress?.index != commitIndex
         // A new leader does not count the time for which entries waited without a leader.
-        if hasCommitted || !hasUncommitted
+        if hasCommitted || last == commitIndex
             || raft.role == .leader && leadership.role != .leader
         {
-            watch.progress = (raft.commitIndex, now)
+            watch.progress = (commitIndex, now)
         }
         let isDiskStuck = isDiskStuck(at: now)
         if let news = watch.disk.look(isThere: isDiskStuck, at: now.milliseconds) {
