@@ -56,7 +56,7 @@ package final class FileWatch: Sendable {
     }
 
     /// Whether an older copy was written over the write-ahead log. A frame is current if it has the
-    /// salt of the header (SQLite's "Database File Format", section 4.1).
+    /// salt of the header (https://sqlite.org/fileformat2.html#walformat).
     private func hasGoneBack(_ log: PrivateFile) throws(StorageFailure) -> Bool {
         let header: [UInt8] = try log.read(limit: 24)
         guard header.count == 24 else { return false }
