@@ -213,6 +213,10 @@ func (g *Grant) run(ctx context.Context, work func(context.Context, *Grant) erro
 		if hasFailed && ctx.Err() == nil {
 			g.handle.look(g.handle.noteFailure)
 		}
+		if p := g.handle.place; hasFailed && p.isFinished.Load() {
+			p.lease.c.log.add(roomForLosses, "the work under %v has failed, but its own Release has recorded a success. "+
+				"Remove `defer grant.Release()`: WithLatch and Elect release the latch themselves", p.request)
+		}
 		_ = g.release(!hasFailed)
 	}()
 	if result = work(g.bind(ctx), g); result == nil {

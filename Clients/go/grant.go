@@ -140,6 +140,7 @@ func (g *Grant) Publish(ctx context.Context, value string) error {
 //
 // The term counts as a success for `latchctl expect`, unless the grant was lost or a panic runs the
 // deferred call. After work that has failed, call [Grant.Abandon]. [Client.WithLatch] does both.
+// Its work should not call Release, because that success stays even if the work then fails.
 func (g *Grant) Release() error { return g.release(!isUnwinding()) }
 
 // Abandon is Release for work that has failed or was cut short. Its term is no success.

@@ -169,6 +169,39 @@ func TestAClosedClientRenewsUntilItsBlockHasEnded(t *testing.T) {
 	}
 }
 
+func TestCloseNamesTheLatchesThatItKeeps(t *testing.T) {
+	_, client, ctx := start(t)
+	lines := logOf(client)
+	grant := take(ctx, t, client, "b")
+	defer grant.Release()
+	_ = client.WithLatch(ctx, "a", func(context.Context, *Grant) error { return client.Close() })
+	expectText(t, next(t, lines)+next(t, lines), "jobs_test.go", "return when its context ends", "Release before Close")
+}
+
+func TestOnlyWorkThatFailsAfterItsOwnSuccessIsWarned(t *testing.T) {
+	f, client, ctx := start(t)
+	lines, crash := logOf(client), errors.New("crash")
+	work := func(end func(*Grant) error, result error) func(context.Context, *Grant) error {
+		return func(_ context.Context, grant *Grant) error {
+			defer end(grant)
+			return result
+		}
+	}
+	check := func(got, want error, isAbandoned bool) {
+		t.Helper()
+		if release := next(t, f.released); got != want || release.Abandoned != isAbandoned {
+			t.Error(got, release)
+		}
+	}
+	check(client.WithLatch(ctx, "well", work((*Grant).Release, nil)), nil, false)
+	check(client.WithLatch(ctx, "abandoned", work((*Grant).Abandon, crash)), crash, true)
+	check(client.WithLatch(ctx, "plain", work((*Grant).Err, crash)), crash, true)
+	check(client.WithLatch(ctx, "block", work((*Grant).Release, crash)), crash, false)
+	expectText(t, next(t, lines), `"block"`, "jobs_test.go", "Remove `defer grant.Release()`")
+	check(client.Elect(ctx, "election", work((*Grant).Release, crash)), crash, false)
+	expectText(t, next(t, lines), `"election"`, "has recorded a success")
+}
+
 func TestCloseBesideABlockEndsAWaitForALease(t *testing.T) {
 	f, client, ctx := start(t)
 	err := client.WithLatch(ctx, "a", func(context.Context, *Grant) error {

@@ -111,8 +111,20 @@ func (p *place) end(why *Error) {
 		go p.cancelWork()
 	}
 	if why != errReleased {
-		c.log.add(roomForLosses, "the grant with token %d of %v is lost: %s", p.member.Token, p.request, why.Message)
+		c.log.add(roomForLosses, "the grant with token %d of %v is lost: %s%s",
+			p.member.Token, p.request, why.Message, p.keptText())
 	}
+}
+
+// keptText says why Close does not free the latch, and names the remedy.
+func (p *place) keptText() string {
+	switch {
+	case p.member.End != rules.Closed:
+		return ""
+	case p.isBlock:
+		return ". The latch stays held until the work of that call returns: let it return when its context ends"
+	}
+	return ". The latch stays held for its TTL: call Release before Close"
 }
 
 // beginDrain signals the drain, and ends the work of an election.
