@@ -110,6 +110,8 @@ public final class Grant implements AutoCloseable {
     /**
      * Releases the latch, also in an interrupted thread. That counts as a success if the grant is valid. It never
      * throws: after the client's timeout, the release is repeated in the background.
+     *
+     * <p>A block should not close its grant, because that success stays even if the block then fails.
      */
     @Override
     public void close() {
@@ -118,16 +120,21 @@ public final class Grant implements AutoCloseable {
 
     /** Runs a block in this thread, and releases. A block that has seen an interrupt may have returned early. */
     <T, E extends Exception> T enclose(LatchClient.Work<T, E> work) throws E, InterruptedException {
+        boolean isWhole = false;
         try {
             Workers workers = new Workers();
             workers.blocks.add(Thread.currentThread());
             place.enclose(workers, false);
             check();
             T result = work.run(this);
-            releaseAndReportLoss(!Thread.currentThread().isInterrupted());
+            isWhole = !Thread.currentThread().isInterrupted();
+            releaseAndReportLoss(isWhole);
             return result;
         } finally {
             abandon();
+            if (!isWhole) {
+                place.noteFailure();
+            }
         }
     }
 

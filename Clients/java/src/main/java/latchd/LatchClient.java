@@ -248,9 +248,12 @@ public final class LatchClient implements Closeable {
     }
 
     /**
-     * Closes the client, and waits without a limit until the blocks and elections of other threads have released. Call
-     * it in a shutdown hook, so that the next holder need not wait for the TTL. The close ends all grants, so a
-     * running block counts as a failure even if it ends well.
+     * Closes the client, and waits until the blocks and elections of other threads have released. Call it in a shutdown
+     * hook, so that the next holder need not wait for the TTL. The close ends all grants, so a running block counts as
+     * a failure even if it ends well.
+     *
+     * <p>A hook waits for a thread outside blocks and listeners at most for the client's timeout plus 10 s. So it does
+     * for a listener after {@link System#exit}. The latch is then not released, because the work runs until the halt.
      */
     public void closeAndWait() {
         close(Clock.NEVER);
@@ -261,7 +264,11 @@ public final class LatchClient implements Closeable {
         routes.leave(Routes.Lane.POLL);
         List<Lease> last = leases();
         last.forEach(Lease::close);
+        long warnAt = Math.min(until, Clock.now() + Calls.FAREWELL);
         Threads.uninterruptibly(() -> {
+            for (Lease lease : last) {
+                lease.warnOfKept(warnAt);
+            }
             for (Lease lease : last) {
                 lease.leave(until);
             }

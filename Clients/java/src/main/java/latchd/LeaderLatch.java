@@ -110,8 +110,10 @@ public final class LeaderLatch implements Closeable {
             isOutermost = workers.blocks.add(thread);
         }
         boolean isWhole = false;
+        boolean hasReturned = false;
         try {
             block.run(held);
+            hasReturned = true;
             isWhole = held.isValid();
         } catch (LatchException failure) {
             if (held.isValid() || !held.place.loss().getMessage().equals(failure.getMessage())) {
@@ -124,6 +126,9 @@ public final class LeaderLatch implements Closeable {
                 if (isOutermost) {
                     workers.blocks.remove(thread);
                 }
+            }
+            if (isOutermost && (!hasReturned || thread.isInterrupted())) {
+                held.place.noteFailure();
             }
         }
         return Optional.of(isWhole);
@@ -178,7 +183,8 @@ public final class LeaderLatch implements Closeable {
 
     /**
      * Waits until this participant leads. Throws if the election is closed, or was refused for good. The release waits
-     * for this thread as after {@link #hasLeadership}, but without a limit after a close. Prefer {@link #runAsLeader}.
+     * for this thread as after {@link #hasLeadership}, but after a close until its task has ended. Prefer
+     * {@link #runAsLeader}.
      */
     public Grant await() throws InterruptedException {
         return awaitUntil(Clock.NEVER).orElseThrow();
@@ -369,7 +375,7 @@ public final class LeaderLatch implements Closeable {
             workers.told.stream().filter(thread -> !thread.isAlive()).forEach(workers::forget);
         }
         if (!changes.await(this::hasWorkEnded, 50, Clock.now() + 10_000)) {
-            client.threads.warn("the election for " + request + " waits for " + workers);
+            client.threads.warn("the election for " + request + " waits for " + workers.describe());
             changes.await(this::hasWorkEnded, 50, Clock.NEVER);
         }
         if (Workers.mayWork(workers.told)) {
@@ -388,7 +394,7 @@ public final class LeaderLatch implements Closeable {
             boolean isInTime = loss == null || Clock.now() < grant.place.validUntil() + request.options().ttl;
             boolean isClosed = loss != null && loss.is("closed");
             return busyListeners == 0 && !workers.hasBlock() && !(isInTime && Workers.mayWork(workers.told))
-                && !(isClosed && Workers.mayWork(workers.awaited));
+                && !(isClosed && workers.mayWorkAfterAwait());
         }
     }
 
@@ -453,5 +459,10 @@ public final class LeaderLatch implements Closeable {
         changes.announce();
         long until = Clock.now() + client.timeout;
         Threads.uninterruptibly(() -> changes.await(() -> !started || finished || !workers.canCallerWait(), 50, until));
+        Grant kept = grant;
+        if (kept != null && Clock.now() >= until) {
+            kept.place.warnIfKept();
+            client.threads.flush();
+        }
     }
 }

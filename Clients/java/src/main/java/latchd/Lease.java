@@ -285,6 +285,14 @@ final class Lease {
         }
     }
 
+    /** Names the latches of a closed lease that are not free by this time. */
+    void warnOfKept(long until) throws InterruptedException {
+        progress.await(this::hasLeft, 50, until);
+        synchronized (this) {
+            places.forEach(Place::warnIfKept);
+        }
+    }
+
     /** Waits for the releases of a closed lease, and revokes it unless work may still run under it. */
     void leave(long until) throws InterruptedException {
         progress.await(this::hasLeft, 50, until);

@@ -7,6 +7,8 @@ import latchd.LatchException.Kind;
 /** One request id of a lease, from the queue through the grant to the confirmed release. */
 final class Place {
     private static final LatchException RELEASED = new LatchException(Kind.LOST, "released", "the grant was released");
+    /** What a shutdown hook gives work that may never end, beyond the client's timeout. */
+    private static final long HOOK_PATIENCE = 10_000;
 
     final Lease lease;
     final long id;
@@ -25,6 +27,7 @@ final class Place {
     /** Set when the cluster may no longer keep the grant. */
     private long releaseAt = Clock.NEVER;
     private long drainEndsAt = Clock.NEVER;
+    private long hookEndsAt = Clock.NEVER;
     private String drainReason;
     private WeakReference<Grant> handle;
     private boolean begun;
@@ -34,6 +37,7 @@ final class Place {
     private boolean released;
     private boolean succeeded;
     private boolean sending;
+    private boolean hasWarned;
 
     Place(Lease lease, long id, Request request) {
         this.lease = lease;
@@ -61,7 +65,39 @@ final class Place {
 
     /** Whether the library itself will release this place, while the caller waits. */
     boolean isLeaving() {
-        return released || isAtWork() && workers.canCallerWait();
+        return released || isAtWork() && workers.canCallerWait() && !holdsUpJvm();
+    }
+
+    /** The hook then returns without a release, so the latch is renewed until the JVM halts. */
+    private boolean holdsUpJvm() {
+        return Clock.now() >= hookEndsAt && Threads.isJvmEnding() && workers.mayNeverEnd();
+    }
+
+    /** Says once why a close has not freed the latch. */
+    void warnIfKept() {
+        synchronized (lease) {
+            if (!begun || released || hasWarned) {
+                return;
+            }
+            String cause = workers == null ? "its TTL: close the grant, or unlock, before the client"
+                : isAtWork() ? workers.describe() : "";
+            if (!cause.isEmpty()) {
+                hasWarned = true;
+                threads.warnEvenAtExit(request + " stays held after the close, for " + cause);
+            }
+        }
+    }
+
+    /** A block has failed. A success that it has reported itself cannot be taken back. */
+    void noteFailure() {
+        synchronized (lease) {
+            if (!succeeded) {
+                return;
+            }
+        }
+        threads.warnEvenAtExit("the block of " + request + " has failed, but closing its grant has recorded a success:"
+            + " remove try (grant) or grant.close(), because the library releases the latch itself");
+        threads.flush();
     }
 
     boolean isReleased() {
@@ -214,6 +250,7 @@ final class Place {
             endWithLease("closed", text);
         } else {
             workers.awaited.remove(Thread.currentThread());
+            hookEndsAt = Clock.now() + lease.client.timeout + HOOK_PATIENCE;
             loss();
             stop("closed", text);
         }

@@ -77,6 +77,34 @@ final class Threads {
         log.execute(() -> System.getLogger("latchd").log(System.Logger.Level.WARNING, message, cause));
     }
 
+    /** Logging frameworks close their handlers in shutdown hooks of their own. */
+    void warnEvenAtExit(String message) {
+        if (isJvmEnding()) {
+            log.execute(() -> System.err.println("latchd: " + message));
+        } else {
+            warn(message);
+        }
+    }
+
+    /** Gives the log a moment for its lines, because the JVM does not wait for a daemon thread. */
+    void flush() {
+        CountDownLatch written = new CountDownLatch(1);
+        log.execute(written::countDown);
+        uninterruptibly(() -> written.await(900, TimeUnit.MILLISECONDS));
+    }
+
+    /** Whether the shutdown hooks have begun. Only then does the JVM refuse to remove one. */
+    static boolean isJvmEnding() {
+        try {
+            Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
+            return false;
+        } catch (IllegalStateException ending) {
+            return true;
+        } catch (SecurityException forbidden) {
+            return false;
+        }
+    }
+
     /** Waits after the close for the log and all other threads. A servlet container reports those that are left. */
     void awaitEnd(long until) throws InterruptedException {
         for (Thread thread : List.copyOf(made)) {

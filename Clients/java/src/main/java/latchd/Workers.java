@@ -1,8 +1,10 @@
 package latchd;
 
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /** The threads that work under one grant. The library sees the end of a block or a listener, and guesses the others. */
@@ -10,6 +12,7 @@ final class Workers {
     private static final Pattern EXITS = Pattern.compile("^java.lang.Shutdown");
     private static final Pattern IDLE = Pattern.compile(
         "ThreadPoolExecutor.getTask|ForkJoinPool.awaitWork|QueuedThreadPool.Runner.idleJobPoll|" + EXITS);
+    private static final Pattern JDK = Pattern.compile("^(java|jdk)\\.");
 
     final Set<Thread> blocks = ConcurrentHashMap.newKeySet();
     final Set<Thread> listeners = ConcurrentHashMap.newKeySet();
@@ -41,24 +44,60 @@ final class Workers {
             && !(hasBlock() && isExitCalled());
     }
 
-    /** A signal runs the hooks without this call. */
+    /** Whether only work is left that may never end: a thread may be parked, and a listener may join one that exits. */
+    boolean mayNeverEnd() {
+        return !hasBlock() && (listeners.isEmpty() ? mayWork(told) : isExitCalled());
+    }
+
+    /** A signal runs the hooks without this call. If no listed thread runs them, a virtual one has called it. */
     private static boolean isExitCalled() {
-        return Thread.getAllStackTraces().values().stream().flatMap(Stream::of).anyMatch(
-            frame -> "java.lang.Runtime".equals(frame.getClassName()) && "exit".equals(frame.getMethodName()));
+        if (!Threads.isJvmEnding()) {
+            return false;
+        }
+        List<String> methods =
+            Thread.getAllStackTraces().values().stream().flatMap(Stream::of).map(Workers::method).toList();
+        return methods.contains("java.lang.Runtime.exit") || methods.stream().noneMatch(EXITS.asPredicate());
     }
 
     /** A thread that waits in its pool has ended the task that asked. It may never ask again. */
     static boolean mayWork(Set<Thread> threads) {
-        return threads.stream().anyMatch(thread -> thread.isAlive() && !isIn(IDLE, thread));
+        return threads.stream().anyMatch(Workers::mayWork);
+    }
+
+    private static boolean mayWork(Thread thread) {
+        return thread.isAlive() && !isIn(IDLE, thread);
+    }
+
+    boolean mayWorkAfterAwait() {
+        return awaited.stream().anyMatch(thread -> mayWork(thread) && !hasLeftProgram(thread));
+    }
+
+    /** The code that asked has returned if the whole stack, down to the thread's start, belongs to the JDK. */
+    private static boolean hasLeftProgram(Thread thread) {
+        StackTraceElement[] stack = thread.getStackTrace();
+        return stack.length > 0 && "run".equals(stack[stack.length - 1].getMethodName())
+            && Stream.of(stack).allMatch(frame -> JDK.matcher(String.valueOf(frame.getModuleName())).find());
     }
 
     private static boolean isIn(Pattern methods, Thread thread) {
-        return Stream.of(thread.getStackTrace())
-            .anyMatch(frame -> methods.matcher(frame.getClassName() + "." + frame.getMethodName()).find());
+        return Stream.of(thread.getStackTrace()).map(Workers::method).anyMatch(methods.asPredicate());
     }
 
-    @Override
-    public String toString() {
-        return "the blocks in " + blocks + ", the listeners in " + listeners + " and the threads " + told;
+    private static String method(StackTraceElement frame) {
+        return frame.getClassName() + "." + frame.getMethodName();
+    }
+
+    /** Names each thread that keeps the latch, with the remedy. It is empty if none does. */
+    String describe() {
+        return Stream.of(
+            describe(blocks.stream(), "runs a block: let it return when the grant is lost or draining"),
+            describe(listeners.stream(), "runs a listener: let isLeader and notLeader return"),
+            describe(told.stream().filter(Workers::mayWork), "was told that it leads: "
+                + "let it ask hasLeadership() again or end, or use runAsLeader or runIfLeader"))
+            .flatMap(texts -> texts).collect(Collectors.joining("; "));
+    }
+
+    private static Stream<String> describe(Stream<Thread> threads, String text) {
+        return threads.map(thread -> "the thread " + thread + ", which " + text);
     }
 }

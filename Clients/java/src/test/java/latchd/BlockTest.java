@@ -46,6 +46,40 @@ class BlockTest extends Fixture {
         assertTrue(Thread.interrupted() && wasAbandoned());
     }
 
+    private static void closeAndFail(Grant grant) throws IOException {
+        try (grant) {
+            FAILING.run(grant);
+        }
+    }
+
+    @Test
+    void onlyABlockThatFailsAfterItsOwnSuccessIsWarned() throws Exception {
+        client.runWithLatch(name, LONG, Grant::close);
+        assertThrows(IOException.class, () -> client.runWithLatch(name, LONG, FAILING));
+        assertThrows(IOException.class, () -> client.runWithLatch(name, LONG, grant -> {
+            grant.abandon();
+            closeAndFail(grant);
+        }));
+        assertFalse(isLogged("remove try (grant)"));
+        assertThrows(IOException.class, () -> client.runWithLatch(name, LONG, BlockTest::closeAndFail));
+        assertFalse(wasAbandoned());
+        until(() -> isLogged("remove try (grant)"));
+    }
+
+    @Test
+    void aLeaderThatFailsAfterItsOwnSuccessIsWarned() throws Exception {
+        assertThrows(IOException.class, () -> elect(LONG).runAsLeader(BlockTest::closeAndFail));
+        until(() -> isLogged("remove try (grant)"));
+    }
+
+    @Test
+    void aGrantThatOutlivesItsClientIsNamed() throws Exception {
+        client.acquire(name, LONG);
+        client.close();
+        until(() -> isLogged("close the grant, or unlock, before the client"));
+        assertEquals(List.of("me"), rival.get(name).participants());
+    }
+
     @Test
     void aClosedClientRenewsUntilItsBlockHasEnded() throws Exception {
         Thread hook = new Thread(client::closeAndWait);
@@ -56,6 +90,7 @@ class BlockTest extends Fixture {
             pass(Clock.now() + Calls.FAREWELL);
             staysHeld(grant);
             assertTrue(hook.isAlive());
+            until(() -> isLogged(Thread.currentThread() + ", which runs a block: let it return"));
         }));
         hook.join();
         assertTrue(wasAbandoned());

@@ -8,9 +8,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Timer;
+import java.util.TimerTask;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -191,6 +194,30 @@ class ElectionTest extends Fixture {
         assertTrue(!grant.place.isReleased() || grant.jeopardy().isSet());
         fails(Kind.CLOSED, election::await);
         queueBecomes();
+    }
+
+    @Test
+    void aClosedElectionKeepsItsLatchUntilTheTaskOfATimerHasEnded() throws Exception {
+        LeaderLatch election = lead(SHORT);
+        FutureTask<Grant> asked =
+            new FutureTask<>(() -> election.await(1, TimeUnit.HOURS) ? election.grant().orElseThrow() : null);
+        Timer timer = new Timer("ticker", true);
+        timer.schedule(new TimerTask() {
+            @Override
+            public void run() {
+                asked.run();
+                gate.acquireUninterruptibly();
+            }
+        }, 0);
+        Grant grant = asked.get();
+        client.close();
+        pass(grant.place.validUntil() + SHORT.ttl + 300);
+        // A slow machine may lose so short a grant.
+        until(() -> isLogged("ticker") && isLogged("runIfLeader") || grant.jeopardy().isSet());
+        assertTrue(!grant.place.isReleased() || grant.jeopardy().isSet());
+        gate.release();
+        queueBecomes();
+        timer.cancel();
     }
 
     @Test

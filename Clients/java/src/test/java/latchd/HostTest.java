@@ -8,6 +8,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
@@ -17,6 +18,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Collectors;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledIf;
 import org.junit.jupiter.api.io.TempDir;
 
 class HostTest extends Fixture {
@@ -51,13 +53,14 @@ class HostTest extends Fixture {
         assertEquals(0, relay.connections.get());
     }
 
-    private void runToItsEnd(Class<?> main) throws Exception {
+    private String runToItsEnd(Class<?> main, int status) throws Exception {
         Process program = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1",
             "-Xmx16m", "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"), main.getName(),
             NODE.endpoint(), name).redirectErrorStream(true).start();
         try {
             String output = spawn(() -> program.inputReader().lines().collect(Collectors.joining("\n"))).get();
-            assertEquals(0, program.waitFor(), output);
+            assertEquals(status, program.waitFor(), output);
+            return output;
         } finally {
             program.destroyForcibly();
         }
@@ -65,7 +68,7 @@ class HostTest extends Fixture {
 
     @Test
     void aShutdownHookWaitsForNoThreadThatCallsExit() throws Exception {
-        runToItsEnd(ExitingLeader.class);
+        runToItsEnd(ExitingLeader.class, 0);
         assertEquals(List.of(), rival.get(name).participants());
         // Neither has stopped its work, which may have run until the halt.
         assertEquals(List.of("me"), rival.get(name + "-block").participants());
@@ -74,8 +77,25 @@ class HostTest extends Fixture {
 
     @Test
     void aShutdownHookWaitsForNoBlockWhoseHelperCallsExit() throws Exception {
-        runToItsEnd(ExitingHelper.class);
+        runToItsEnd(ExitingHelper.class, 0);
         assertEquals(List.of("me"), rival.get(name).participants());
+    }
+
+    @Test
+    @EnabledIf("latchd.ElectionTest#hasVirtualThreads")
+    void aShutdownHookWaitsForNoBlockWhoseVirtualHelperCallsExit() throws Exception {
+        runToItsEnd(ExitingVirtualHelper.class, 0);
+        assertEquals(List.of("me"), rival.get(name).participants());
+    }
+
+    static final class ExitingVirtualHelper {
+        public static void main(String[] arguments) throws Exception {
+            LatchClient client = at(arguments[0]).timeout(HOUR).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::closeAndWait));
+            Runnable exit = () -> System.exit(0);
+            client.runWithLatch(arguments[1], LONG, grant ->
+                ((Thread) Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, exit)).join());
+        }
     }
 
     static final class ExitingHelper {
@@ -83,6 +103,72 @@ class HostTest extends Fixture {
             LatchClient client = at(arguments[0]).timeout(HOUR).build();
             Runtime.getRuntime().addShutdownHook(new Thread(client::closeAndWait));
             client.runWithLatch(arguments[1], LONG, grant -> CompletableFuture.runAsync(() -> System.exit(0)).join());
+        }
+    }
+
+    @Test
+    void aShutdownHookGivesUpOnAParkedThreadButNotOnABlock() throws Exception {
+        String output = runToItsEnd(ParkedLeader.class, 143);
+        assertTrue(output.contains("main], which was told that it leads"), output);
+        assertEquals(List.of("me"), rival.get(name).participants());
+        assertEquals(List.of(), rival.get(name + "-block").participants());
+    }
+
+    @Test
+    void aShutdownHookWaitsForABlockAfterMainHasReturned() throws Exception {
+        runToItsEnd(ReturningMain.class, 0);
+        assertEquals(List.of(), rival.get(name).participants());
+    }
+
+    static final class ReturningMain {
+        public static void main(String[] arguments) {
+            LatchClient client = at(arguments[0]).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::closeAndWait));
+            CompletableFuture<Grant> begun = new CompletableFuture<>();
+            spawn(() -> client.tryWithLatch(arguments[1], LONG, grant -> {
+                begun.complete(grant);
+                grant.lost().await();
+                pass(Clock.now() + Calls.FAREWELL);
+            }));
+            begun.join();
+        }
+    }
+
+    static final class ParkedLeader {
+        public static void main(String[] arguments) throws Exception {
+            LatchClient client = at(arguments[0]).timeout(Duration.ofSeconds(5)).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::closeAndWait));
+            LeaderLatch parked = new LeaderLatch(client, arguments[1], LONG);
+            LeaderLatch busy = new LeaderLatch(client, arguments[1] + "-block", LONG);
+            parked.start();
+            busy.start();
+            Place place = parked.await().place;
+            spawn(() -> busy.runAsLeader(grant -> {
+                new ProcessBuilder("sh", "-c", "kill " + ProcessHandle.current().pid()).start();
+                until(() -> !place.isLeaving());
+                // A hook that gave up on this block too would have ended by then.
+                pass(Clock.now() + 1500);
+            }));
+            Thread.currentThread().join();
+        }
+    }
+
+    @Test
+    void aShutdownHookGivesUpOnAListenerWhoseWorkerCallsExit() throws Exception {
+        String output = runToItsEnd(ExitingWorker.class, 0);
+        assertTrue(output.contains("which runs a listener"), output);
+        assertEquals(List.of("me"), rival.get(name).participants());
+    }
+
+    static final class ExitingWorker {
+        public static void main(String[] arguments) throws InterruptedException {
+            LatchClient client = at(arguments[0]).timeout(Duration.ofSeconds(5)).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::closeAndWait));
+            LeaderLatch election = new LeaderLatch(client, arguments[1], LONG);
+            Thread worker = new Thread(() -> System.exit(0));
+            election.addListener(new ElectionTest.Listener(worker::start, () -> Threads.uninterruptibly(worker::join)));
+            election.start();
+            Thread.currentThread().join();
         }
     }
 
@@ -117,7 +203,7 @@ class HostTest extends Fixture {
 
     @Test
     void aBlockThatFillsTheHeapIsReleasedAndCostsNoOtherGrant() throws Exception {
-        runToItsEnd(GreedyJob.class);
+        runToItsEnd(GreedyJob.class, 0);
     }
 
     @Test
