@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import logging
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import AbstractAsyncContextManager
@@ -12,18 +13,28 @@ from typing import Any, ParamSpec, Self, TypeVar
 from ._base import BaseClient, BaseGrant
 from ._core import Core, Observer
 from ._errors import Busy, GrantLost
-from ._executors import Steps, after
 from ._guard import Guard
 from ._hosts import caller
 from ._locks import BaseLock, Entry
 from ._participant import Participant, loss
 from ._rules import Rejoin
+from ._runtime import has_result, now
 from ._settings import Seconds, Wish, modes
 from ._signals import AsyncDraining
 from ._state import LatchState
+from ._steps import Step, Steps
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+_KEPT = (
+    "the release of the latch %r, taken at %s, waits for a step: %s. Let the step end when grant.valid is false. If it"
+    " belongs to a helper that needs no latch, start that before the block, or with context=contextvars.Context()"
+)
+_CUT_OFF = (
+    "the latch %r, taken at %s, stays held for its TTL: a task within the step %s was cancelled, and its work may go"
+    " on. At a shutdown, cancel and await the block's task before all others"
+)
 
 
 class AsyncGrant(BaseGrant):
@@ -43,6 +54,41 @@ class AsyncGrant(BaseGrant):
         """Shows a text of up to 1,024 bytes to `get` and `observe`, until the latch changes hands."""
         await self._publishing(value).wait_async()
 
+    async def step(self, awaitable: Awaitable[T]) -> T:
+        """Awaits work that no cancellation can stop, such as a child process, and keeps the latch until its end.
+
+        The work runs in a task of its own. A cancellation reaches only the caller, and the end of the block waits for
+        the work. After a loss or the end of the block, this raises `GrantLost` and begins nothing.
+        """
+        if not inspect.isawaitable(awaitable):
+            raise TypeError(f"step takes an awaitable, such as child.wait(), not {awaitable!r}")
+        one, error = self._one, self._fault()
+        # A block of a closed client still holds its latch, and so does a step whose block has ended.
+        is_held = not error or (error.reason in ("closed", "released") and not one.rules.fault(one.member, now()))
+        if not is_held or not (self._steps.is_open or self._steps.has_caller):
+            if inspect.iscoroutine(awaitable):
+                awaitable.close()
+            one.check()
+            raise loss("released")
+        step = Step(awaitable, self._steps)
+        one.steps.append(step.get_name())
+        step.add_done_callback(self._end_step)
+        await step.wait
+        return step.result()
+
+    def _end_step(self, step: Step[Any]) -> None:
+        one, runtime = self._one, self._core.runtime
+        if not self._steps.is_open and not has_result(step):
+            one.is_finished = False
+        error = step.exception() if step.wait.cancelled() and not step.cancelled() else None
+        if error and not isinstance(error, GrantLost):
+            text = "the step %s under the latch %r has failed, and nobody awaits it"
+            runtime.log.log(logging.ERROR, text, step.get_name(), one.wish.latch.name, error=error)
+        one.steps.remove(step.get_name())
+        step.finish()
+        if not one.is_block:
+            runtime.post(runtime.loop.releases, self._core.go_on_closing)
+
     async def _begin(self) -> None:
         """The grant may have ended while the caller's loop was busy."""
         if not self.valid:
@@ -51,7 +97,11 @@ class AsyncGrant(BaseGrant):
 
     async def _release(self, kind: type[BaseException] | None) -> None:
         if self._waits_for_steps():
-            return
+            # These need the loop, which may end with the block. A further cancellation ends only this wait.
+            while kind is not GeneratorExit and not self._steps.has_caller and (steps := self._steps.explicit):
+                await asyncio.wait([asyncio.wrap_future(step) for step in steps])
+            if self._steps.names or self._is_cut_off:
+                return
         if kind is GeneratorExit:
             # A coroutine that is being closed can await nothing.
             self._abandon()
@@ -59,16 +109,33 @@ class AsyncGrant(BaseGrant):
             await job.wait_async()
 
     def _waits_for_steps(self) -> bool:
-        """Leaves the release to the last step in an executor, if any still runs."""
+        """Leaves the release to the last step, if any may still run."""
         one = self._one
         one.note_release()
-        if steps := self._steps.close(bool(one.is_finished)):
-            one.is_block = True
-            one.signal(one.fault() or loss("released"))
-            text = "the release of the latch %r, taken at %s, waits for a step in an executor"
-            self._core.runtime.log.warning(text, one.wish.latch.name, one.wish.site)
-            after(steps, self._abandon)
-        return bool(steps)
+        self._steps.close(bool(one.is_finished))
+        if names := self._steps.names:
+            one.worker = f"the step {', '.join(names)}"
+            self._core.runtime.log.warning(_KEPT, one.wish.latch.name, one.wish.site, ", ".join(names))
+        elif not self._is_cut_off:
+            return False
+        one.is_block = True
+        one.signal(one.fault() or loss("released"))
+        self._steps.then(self._abandon)
+        return True
+
+    @property
+    def _is_cut_off(self) -> bool:
+        return bool(self._steps.cut_off) and not self._one.is_finished
+
+    def _give_back(self) -> asyncio.Future[None]:
+        if not self._is_cut_off:
+            return super()._give_back()
+        one = self._one
+        if not one.member.end:
+            self._core.runtime.log.warning(_CUT_OFF, one.wish.latch.name, one.wish.site, self._steps.cut_off)
+        one.is_block = False
+        one.driver.give_up(one, "released")
+        return self._core.release(None)
 
 
 class _Hold:

@@ -13,6 +13,7 @@ from typing import Any
 from . import _runtime
 from ._core import Core
 from ._errors import Closed, LatchError
+from ._hosts import caller_name
 from ._jobs import Job, finale
 from ._participant import LOSS, Participant
 from ._runtime import now
@@ -103,7 +104,7 @@ class BaseClient:
 class BaseGrant:
     def __init__(self, core: Core, one: Participant) -> None:
         self._core, self._one = core, one
-        one.handled = sys.exception()
+        one.handled, one.worker = sys.exception(), caller_name()
 
     @property
     def token(self) -> int:

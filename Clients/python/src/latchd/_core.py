@@ -49,6 +49,18 @@ _CLOSE_TIME = 1.0
 _RELEASE_TIME = 2 * ATTEMPT
 #: A wait without a limit is logged after this time, but only once in a minute for each latch.
 LONG_WAIT = 10.0
+_KEPT_FOR_BLOCK = (
+    "the client is closed, but keeps the latch %r, taken at %s, until its work has ended in %s. Let that work end when"
+    " grant.valid is false"
+)
+_KEPT_FOR_TTL = (
+    "the client is closed, but the latch %r, taken at %s, stays held for its TTL: %s has not released it. Release it"
+    " first, or use a `with` block"
+)
+_KEPT_AT_EXIT = (
+    "the program exits, but the latch %r, taken at %s, stays held for its TTL: its work has not ended in %s. End that"
+    " work, and wait for it before the exit"
+)
 # The newest grant of each latch and caller in this process, whichever client has it.
 _grants: weakref.WeakValueDictionary[tuple[str, str, int], Participant] = weakref.WeakValueDictionary()
 
@@ -72,7 +84,7 @@ class Core:
         self._logged_waits: set[tuple[str, int]] = set()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._closing: asyncio.Task[None] | None = None
-        self._is_dropped = False
+        self._is_dropped = self._is_exiting = False
         runtime.post(None, runtime.tenants.add, self)
 
     def job(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object, undo: Any = None) -> Job[T]:
@@ -197,10 +209,7 @@ class Core:
                 self.runtime.spawn(self.runtime.flush_log(), loop.releases).add_done_callback(end)
             else:
                 fulfil(done)
-                if self._closing:
-                    self.runtime.spawn(self.close())
-                elif self._is_dropped:
-                    self.drop()
+                self.go_on_closing()
 
         timer = loop.call_later(_RELEASE_TIME, end)
         if one:
@@ -325,15 +334,27 @@ class Core:
         if not any(lease.participants for lease in self._leases):
             self.runtime.spawn(self.close())
 
+    def go_on_closing(self) -> None:
+        """Some work has ended, for which the end of the client may have waited."""
+        if self._closing:
+            self.runtime.spawn(self.close())
+        elif self._is_dropped:
+            self.drop()
+
     async def close(self) -> None:
         """The connections stay while a block runs, so each later release calls this again."""
         self._closing = self.runtime.spawn(self._close(self._closing))
         await asyncio.shield(self._closing)
 
-    def _log_blocks(self) -> None:
-        for one in (one for lease in self._leases for one in lease.participants.values() if one.is_running_block):
-            text = "the client is closed, but keeps the latch %r, taken at %s, until its work has ended"
-            self.runtime.log.warning(text, one.wish.latch.name, one.wish.site)
+    def note_exit(self) -> None:
+        self._is_exiting = True
+        self._log_kept(_KEPT_AT_EXIT, True)
+
+    def _log_kept(self, text: str, of_blocks: bool) -> None:
+        for one in (one for lease in self._leases for one in lease.participants.values()):
+            if one.worker and not one.member.end and one.is_running_block == of_blocks:
+                worker = f"the step {', '.join(one.steps)}" if one.steps else one.worker
+                self.runtime.log.warning(text, one.wish.latch.name, one.wish.site, worker)
 
     async def _close(self, earlier: asyncio.Task[None] | None) -> None:
         if earlier:
@@ -342,10 +363,13 @@ class Core:
                 return
         for task in self._tasks:
             task.cancel()
+        # A program may take a latch without a block for all of its life.
+        if not self._is_exiting:
+            self._log_kept(_KEPT_FOR_TTL, False)
         await asyncio.gather(*(lease.close(_CLOSE_TIME) for lease in list(self._leases)))
         if self._leases:
             if not earlier:
-                self.runtime.loop.call_later(LONG_WAIT, self._log_blocks)
+                self.runtime.loop.call_later(LONG_WAIT, self._log_kept, _KEPT_FOR_BLOCK, True)
             return await self.runtime.flush_log()
         self.nodes.close()
         await self.runtime.flush_log()

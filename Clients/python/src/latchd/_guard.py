@@ -11,6 +11,7 @@ from typing import Any
 
 from ._participant import Participant
 from ._runtime import call_in, now
+from ._steps import Step
 
 # The time from a cancellation to the next: for work that goes on, and for a clean-up in `except` or `finally`.
 _WORK_TIME, _CLEAN_UP_TIME = 3.0, 30.0
@@ -74,7 +75,10 @@ class Guard:
     def _cancel(self, task: asyncio.Task[Any]) -> None:
         self._may_be_dropped = any(call.cr_code is _DROPPING for call in _calls_of(task))
         self._own += 1
-        task.cancel()
+        if isinstance(task, Step):
+            task.interrupt()
+        else:
+            task.cancel()
 
     def _insist(self, task: asyncio.Task[Any]) -> None:
         if not self._is_logged:

@@ -79,6 +79,15 @@ def thread() -> Any:
     return threading.current_thread()
 
 
+def caller_name() -> str:
+    one = caller()
+    if isinstance(one, threading.Thread):
+        return f"the thread {one.name!r}"
+    if hasattr(one, "get_name"):
+        return f"the task {one.get_name()!r}"
+    return f"the greenlet {getattr(one, 'name', hex(id(one)))!r}"
+
+
 def has_ended(one: Any) -> bool:
     """For a result of `caller`."""
     if isinstance(one, threading.Thread):
@@ -88,8 +97,8 @@ def has_ended(one: Any) -> bool:
 
 def call_site() -> str:
     """The file and line of the program that has called the package."""
-    frame = sys._getframe(1)
-    while frame.f_back and str(frame.f_globals.get("__name__")).startswith((f"{__package__}.", "contextlib")):
+    frame, others = sys._getframe(1), (f"{__package__}.", "contextlib", "asyncio.")
+    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(others):
         frame = frame.f_back
     return f"{frame.f_code.co_filename}:{frame.f_lineno}"
 

@@ -95,6 +95,10 @@ class Participant:
         self.drain_end: float = math.inf
         #: Whether the package will see the end of the work. A closed client keeps the latch until then.
         self.is_block: bool = False
+        #: The names of the running steps of `grant.step`, whose end it sees too.
+        self.steps: list[str] = []
+        #: For the log: the thread, task or step that works under the grant.
+        self.worker: str = ""
         #: What the Release reports about the work.
         self.exit_status: int | None = None
         #: Whether the work has come to its own end under a valid grant. None until the program has ended it.
@@ -171,7 +175,7 @@ class Participant:
 
     @property
     def is_running_block(self) -> bool:
-        return self.is_block and not self.member.must_release
+        return (self.is_block or bool(self.steps)) and not self.member.must_release
 
     def signal_drain(self) -> None:
         if self.member.drain and not self.is_asked:

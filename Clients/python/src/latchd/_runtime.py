@@ -137,6 +137,8 @@ class Loop(asyncio.SelectorEventLoop):
 class Tenant(Protocol):
     """The part of a client that lives in the thread."""
 
+    def note_exit(self) -> None: ...
+
     async def close(self) -> None: ...
 
 
@@ -227,6 +229,8 @@ class Runtime:
         await asyncio.wait([done], timeout=_LOG_TIME)
 
     async def close(self, bell: Bell) -> None:
+        for tenant in self.tenants:
+            tenant.note_exit()
         await asyncio.gather(self.flush_log(), *(tenant.close() for tenant in self.tenants))
         bell.ring()
 

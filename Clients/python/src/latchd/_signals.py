@@ -7,7 +7,7 @@ import threading
 from typing import Literal
 
 from ._base import BaseGrant
-from ._hosts import Bell
+from ._hosts import Bell, thread
 from ._runtime import call_in, now
 
 
@@ -51,12 +51,14 @@ class Lost(threading.Event):
 
 
 class Draining(Lost):
-    def __init__(self, grant: BaseGrant) -> None:
+    def __init__(self, grant: BaseGrant, warned: set[object]) -> None:
         super().__init__(grant)
-        self._alarms = grant._one.drain_alarms
+        self._alarms, self._warned = grant._one.drain_alarms, warned
 
     def is_set(self) -> bool:
-        return self._is_set or bool(self._grant._one.member.drain)
+        if is_asked := bool(self._grant._one.member.drain):
+            self._warned.add(thread())
+        return self._is_set or is_asked
 
     def _time_left(self) -> float:
         return math.inf

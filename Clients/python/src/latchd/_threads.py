@@ -13,7 +13,7 @@ from typing import Any, NoReturn, ParamSpec, Self, TypeVar, cast
 from ._base import BaseClient, BaseGrant
 from ._core import LONG_WAIT, Core, Observer, give_back
 from ._errors import Busy, Closed, GrantLost, LatchError
-from ._hosts import caller, has_ended
+from ._hosts import caller, caller_name, has_ended, thread
 from ._jobs import Job, finale
 from ._locks import BaseLock, Entry
 from ._participant import Participant
@@ -40,23 +40,30 @@ class Grant(BaseGrant):
         super().__init__(core, one)
         self._entry = [None]
         self._knows_drain = self._is_out_of_time = False
+        #: The threads and greenlets that have seen the drain. Only `check` can stop the others.
+        self._warned: set[object] = set()
 
     @property
     def valid(self) -> bool:
         """Whether the work may go on, by the clock and without the network. Once false, it stays false.
 
-        A drain ends the grant of an election when the program asks this or `lost`. `check` passes for the
-        time of the drain, so that the work can save its state.
+        A drain ends the grant of an election when the program asks this or `lost`. In a thread that has asked,
+        `check` passes for the time of the drain, so that the work can save its state.
         """
         if self._one.must_step_down:
             self._knows_drain = True
-        return super().valid
+        if not (is_valid := super().valid) and self._knows_drain:
+            self._warned.add(thread())
+        return is_valid
 
     def check(self) -> None:
-        """Raises `GrantLost` if the latch is not held, or if an election has used up the time of its drain."""
+        """Raises `GrantLost` if the latch is not held, or if an election has used up the time of its drain.
+
+        When `valid` or `lost` has told one thread of the drain, it also raises in each thread that has not seen that.
+        """
         one = self._one
         self._is_out_of_time |= one.is_drain_over or now() >= one.drain_end
-        if self._is_out_of_time or super()._fault():
+        if self._is_out_of_time or thread() not in self._warned or super()._fault():
             super().check()
 
     def _fault(self) -> LatchError | None:
@@ -75,7 +82,8 @@ class Grant(BaseGrant):
     @property
     def draining(self) -> threading.Event:
         """Set when an operator or a preemptor asks for the latch. The grant stays valid: finish, and release it."""
-        event: threading.Event = vars(self).get("_draining") or vars(self).setdefault("_draining", Draining(self))
+        known = vars(self)
+        event: threading.Event = known.get("_draining") or known.setdefault("_draining", Draining(self, self._warned))
         return event
 
     def publish(self, value: str) -> None:
@@ -96,7 +104,7 @@ class Grant(BaseGrant):
         if self._fault():
             self.release()
             super().check()
-        self._one.is_block = True
+        self._one.is_block, self._one.worker = True, caller_name()
         return self
 
     def __exit__(self, *raised: object) -> None:
@@ -280,14 +288,18 @@ class Election:
             self._one.signal(GrantLost("the election is closed", "released"))
             if not self._has_loop and not self._has_block:
                 # No later step may come, so the work has the rest of the TTL.
+                self._log_wait(self._one, "for its TTL, or ")
                 self._one.driver.give_up(self._one, "released")
             self._core.runtime.loop.call_later(LONG_WAIT, self._log_wait, self._one)
         return self._core.release(self._one if is_work_over else None)
 
-    def _log_wait(self, one: Participant) -> None:
-        if not one.member.end:
-            text = "the election of %r at %s is closed, but keeps the latch until its loop takes the next step"
-            self._core.runtime.log.warning(text, self._wish.latch.name, self._wish.site)
+    def _log_wait(self, one: Participant, limit: str = "") -> None:
+        if one.worker and not one.member.end:
+            text = (
+                "the election of %r at %s is closed, but keeps the latch %suntil its loop takes the next step in %s."
+                " Let the work end when grant.lost is set, and go on with the loop or call grant.release()"
+            )
+            self._core.runtime.log.warning(text, self._wish.latch.name, self._wish.site, limit, one.worker)
 
 
 class Client(BaseClient):

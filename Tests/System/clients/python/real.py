@@ -15,7 +15,7 @@ from harness import PATIENCE, tools, until
 def hosts_python():
     """An interpreter with the package, and with the programs in which test_hosts.py runs it."""
     return tools.python_with("hosts", "latchd", "celery==5.7.0", "eventlet==0.41.4", "gevent==26.9.0", "gunicorn==27.0.1",
-                             "packaging", "pyuwsgi==2.0.31", "uvloop==0.24.0")
+                             "packaging", "pyuwsgi==2.0.31", "uvloop==0.24.0", "anyio==4.9.0", "aiosqlite==0.21.0")
 
 
 class Case(unittest.TestCase):
