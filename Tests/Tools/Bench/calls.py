@@ -1,17 +1,26 @@
-"""Single calls, repeated by h2load: the rate of reads, and the silence when the leader fails."""
+"""Single calls: the rate of reads under h2load, and the silence when the leader fails."""
 
 import os
-import signal
+import random
 import statistics
 import subprocess
 import time
 from contextlib import ExitStack
-from itertools import pairwise
 
-from harness import Etcd, Failure, Latchd
+from harness import Etcd, Failure, Latchd, Servers, expect
 from harness.asking import GRPC_HEADERS, call
 from harness.protobuf import field, fields, framed
-from run import RELEASED, SYSTEMS, Run, figure, latchd_nodes, ratio, table
+from run import (
+    RELEASED,
+    SYSTEMS,
+    Run,
+    figure,
+    latchd_nodes,
+    progress,
+    ratio,
+    running,
+    table,
+)
 
 ATOMIX = "/atomix.leader.LeaderLatchService/"
 
@@ -84,33 +93,42 @@ def reads(run: Run) -> None:
     table("Linearizable reads a second", ["Load", *clusters, f"latchd to {RELEASED}"], rows)
 
 
-def silence(cluster: Latchd, writer: Repeater, fault: signal.Signals) -> float:
-    """Returns the milliseconds without an answered write around a fault of the leader. Writes through a follower."""
+def silence(run: Run, system: str, cluster: Servers, fault: str) -> float:
+    """Returns the milliseconds from a fault of the leader until a follower confirms a new write."""
     leader = cluster.await_leader()
-    load = writer.start(cluster.follower(), 4, 4, 3.5)
-    time.sleep(1)
-    at = time.time()
-    cluster.processes[leader].send_signal(fault)
-    ends = writer.answers(load)
-    if fault == signal.SIGKILL:
+    follower = random.choice([node for node in cluster.ids if node != leader])
+    with running(run.lockload("failover", system, cluster.addresses[follower], ttl="1h")) as load:
+        load.read()
+        # The fault comes at any time between two heartbeats.
+        time.sleep(random.uniform(0.1, 0.3))
+        expect(f"{SYSTEMS[system]} has changed its leader without a fault", cluster.leads(leader))
+        began = time.monotonic()
+        (cluster.kill if fault == "killed" else cluster.freeze)(leader)
+        load.end_input()
+        load.read()
+        seconds = time.monotonic() - began
+    if fault == "frozen":
         cluster.kill(leader)
-        cluster.start(leader)
-    else:
-        cluster.processes[leader].send_signal(signal.SIGCONT)
-    # Answers that were on their way arrive just after the fault.
-    if ends[-1] < at + 2:
-        raise Failure("the cluster did not answer again after the leader's fault")
-    return max(later - earlier for earlier, later in pairwise(ends) if later > at) * 1e3
+    cluster.resume(leader)
+    return seconds * 1e3
 
 
 def failover(run: Run) -> None:
-    rows = []
-    for is_secure, suffix in ((False, ""), (True, ", with TLS")):
-        with latchd_nodes(run.bin, is_secure) as cluster:
-            writer = Repeater(cluster, writes=True)
-            for fault, title in ((signal.SIGKILL, "killed"), (signal.SIGSTOP, "frozen")):
-                found = [silence(cluster, writer, fault) for _ in range(run.rounds)]
-                rows.append([title + suffix, figure(statistics.median(found)), figure(max(found))])
-    table(
-        "The time without an answer when the leader fails, in ms",
-        ["The leader is", "median", f"worst of {run.rounds}"], rows)
+    faults = ("killed", "frozen")
+    clusters: dict[str, tuple[str, Servers]] = {
+        f"{SYSTEMS[one]}, TLS between nodes": (one, latchd_nodes(run.bin, is_secure=True))
+        for one in run.chosen("acquire")}
+    clusters |= {SYSTEMS[one]: (one, run.cluster(one)) for one in run.chosen("acquire", "released", "etcd", "zookeeper")}
+    gaps: dict[str, dict[str, list[float]]] = {title: {fault: [] for fault in faults} for title in clusters}
+    with ExitStack() as stack:
+        for _, cluster in clusters.values():
+            stack.enter_context(cluster)
+        for fault in faults * run.failovers:
+            # The restarted nodes come to rest. ZooKeeper's heartbeats are a second apart.
+            time.sleep(random.uniform(1.5, 2.5))
+            for title, (system, cluster) in clusters.items():
+                gaps[title][fault].append(gap := silence(run, system, cluster, fault))
+                progress(f"failover, {title}, {fault}: {figure(gap)} ms")
+    table(f"From a fault of the leader to the next write: median/longest of {run.failovers}, in ms", ["System", *faults], [
+        [title, *(f"{figure(statistics.median(one))}/{figure(max(one))}" for one in found.values())]
+        for title, found in gaps.items()])

@@ -15,6 +15,7 @@ from harness import Failure, Servers
 from harness.servers import cpu_seconds
 from run import (
     HERE,
+    PLACEMENTS,
     RELEASED,
     SYSTEMS,
     Run,
@@ -117,9 +118,14 @@ class Results:
     def rate(self, shape: str, system: str) -> float | None:
         return self.median("rate", shape, system)
 
+    def best(self, shape: str, server: str) -> str:
+        """The system with the faster placement of this server's clients."""
+        return max(PLACEMENTS[server], key=lambda system: self.rate(shape, system) or 0)
+
     def lead(self, shape: str) -> float | None:
-        """The ratio of latchd's rate to that of the best peer."""
-        return ratio(self.rate(shape, "acquire"), max(self.rate(shape, peer) or 0 for peer in PEERS))
+        """The ratio of latchd's rate to that of the best peer, each with its best placement."""
+        ours, *theirs = (self.rate(shape, self.best(shape, server)) or 0 for server in ("acquire", *PEERS))
+        return ratio(ours, max(theirs))
 
 
 def takes_part(system: str, shape: Shape) -> bool:
@@ -129,7 +135,7 @@ def takes_part(system: str, shape: Shape) -> bool:
         return system in ("stock", "etcd")
     # A latch of etcd's clients refuses contender 1,025. The recipes of the peers read the whole queue at each hand-off.
     if shape.clients > 1024:
-        return system not in (*PEERS, "stock")
+        return system not in (*PLACEMENTS["etcd"], *PLACEMENTS["zookeeper"], "stock")
     # The library chooses its connections itself.
     return system != "swift" or shape.connections is None
 
@@ -138,8 +144,7 @@ def sample(
     run: Run, system: str, cluster: Servers, shape: Shape, first: int, seconds: float, rate: float = 0,
 ) -> Sample:
     endpoints, warm_up = cluster.endpoints_from_leader(first), min(1, run.seconds / 2)
-    if system == "acquire":
-        # Our libraries do the same.
+    if any(system == at_leader for at_leader, _ in PLACEMENTS.values()):
         endpoints = cluster.addresses[cluster.await_leader()]
     if system == "swift":
         command = [
@@ -195,7 +200,8 @@ def measure_paced(run: Run, name: str, clusters: dict[str, Servers], results: Re
     """Few cycles end at a low rate, so one round gets the time of all, up to 6 s."""
     shape = SHAPES[name]
     for title, share in SHARES.items():
-        for system in run.chosen("acquire", *PEERS):
+        for server in run.chosen("acquire", *PEERS):
+            system = results.best(name, server)
             if not (capacity := results.rate(name, system)):
                 continue
             try:
@@ -203,7 +209,7 @@ def measure_paced(run: Run, name: str, clusters: dict[str, Servers], results: Re
             except Failure as failure:
                 run.fault(f"{shape.title}, {SYSTEMS[system]} at {title}: {failure}")
                 continue
-            results.paced[name, system, title] = [one]
+            results.paced[name, server, title] = [one]
             progress(f"{shape.title}, {SYSTEMS[system]} at {title}: {rate_cell([one])} cycles/s")
 
 
@@ -215,7 +221,7 @@ def measure(run: Run) -> None:
         for system, cluster in clusters.items():
             progress(f"{SYSTEMS[system]}: warm-up, pids {[process.pid for process in cluster.processes.values()]}")
             # The JVM compiles its code under load.
-            sample(run, system, cluster, SHAPES["own"], 0, 60 if system == "zookeeper" else run.seconds / 2)
+            sample(run, system, cluster, SHAPES["own"], 0, 60 if system in PLACEMENTS["zookeeper"] else run.seconds / 2)
         # Names that are used once stay in the stores, so that shape comes last.
         for name in sorted(run.shapes, key=lambda name: SHAPES[name].names == "new"):
             measure_shape(run, name, clusters, results)
@@ -255,8 +261,9 @@ def report(run: Run, results: Results) -> None:
         return [SHAPES[name].title, *(rate_cell(results.samples.get((name, system), [])) for system in systems)]
 
     common = [name for name in run.shapes if not SHAPES[name].watches]
-    first, paced = run.chosen("acquire", *PEERS, "limit"), run.chosen("acquire", *PEERS)
-    table("Cycles a second " + WAITS, [*titles(first), "to the best peer"], [
+    first = run.chosen(*(system for both in PLACEMENTS.values() for system in both), "limit")
+    paced = run.chosen("acquire", *PEERS)
+    table("Cycles a second " + WAITS, [*titles(first), "best to the best peer"], [
         [*cells(name, first), figure(results.lead(name), 2)] for name in common if first])
     table("Cycles a second below each system's capacity " + WAITS, [*titles(paced), "load"], [
         [SHAPES[name].title, *(rate_cell(results.paced.get((name, system, share), [])) for system in paced), share]

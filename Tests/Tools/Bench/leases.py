@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
+from itertools import product
 
 from harness import NODES, Latchd, until
 from harness.latchd import SESSIONS
@@ -190,22 +191,25 @@ def await_participants(cluster: Latchd, count: int) -> None:
 def held(run: Run) -> None:
     rows = []
     first: tuple[float, float] | None = None
-    for system, count in ((one, count) for one in ("acquire", *run.chosen("released")) for count in run.latches):
+    for system, release, count in product(("acquire", *run.chosen("released")), (False, True), run.latches):
+        kept = 0 if release else count
         with run.latchd(system) as cluster:
-            with running(run.lockload("hold", "acquire", cluster.endpoints_from_leader(), clients=count)) as load:
+            empty = max(cluster.megabytes())
+            with running(run.lockload("hold", "acquire", cluster.endpoints_from_leader(), clients=count, release=release)) as load:
                 load.read()
                 seconds = load.read()["seconds"]
-                await_participants(cluster, count)
+                await_participants(cluster, kept)
                 now, peak = cluster.megabytes(), cluster.megabytes("VmHWM")
                 load.end_input()
                 revoke = load.read()["revoke_ms"]
-            await_participants(cluster, max(0, count - LATCHES_PER_LEASE))
+            await_participants(cluster, max(0, kept - LATCHES_PER_LEASE))
         first = first or (seconds, max(now))
         rows.append([
-            f"{count:,} ({SYSTEMS[system]})", figure(seconds, 1), " / ".join(map(figure, now)), " / ".join(map(figure, peak)),
+            f"{count:,} {'released' if release else 'held'} ({SYSTEMS[system]})", figure(seconds, 1),
+            " / ".join(map(figure, now)), " / ".join(map(figure, peak)), figure((max(now) - empty) * 1e6 / count),
             f"{seconds / first[0]:.1f}, {max(now) / first[1]:.1f}", figure(revoke)])
-    table("Latches that one client holds", [
-        "Latches", "seconds to acquire", "MB of each node", "peak", "time, memory to the first row",
+    table("Latches that one client holds, or has released", [
+        "Latches", "seconds to acquire", "MB of each node", "peak", "bytes a latch", "time, memory to the first row",
         f"RevokeLease of up to {LATCHES_PER_LEASE:,}, ms"], rows)
 
 

@@ -20,9 +20,12 @@ RELEASED = f"0.{len(RELEASES)}"
 SYSTEMS = {
     "acquire": "latchd", "etcd": "etcd", "zookeeper": "ZooKeeper", "spread": "latchd, all nodes",
     "stock": "latchd, etcd's client", "swift": "Swift library", "join": "Join", "released": RELEASED, "limit": "limit",
+    "etcd-leader": "etcd, leader", "zookeeper-leader": "ZooKeeper, leader",
 }
+# Each server with its clients at the leader, and with its clients spread.
+PLACEMENTS = {"acquire": ("acquire", "spread"), "etcd": ("etcd-leader", "etcd"), "zookeeper": ("zookeeper-leader", "zookeeper")}
 # These systems get the calls of another one.
-CALLS = {"released": "acquire", "spread": "acquire", "stock": "etcd"}
+CALLS = {"released": "acquire", "spread": "acquire", "stock": "etcd", "etcd-leader": "etcd", "zookeeper-leader": "zookeeper"}
 # The run fails below this share of the released version's rate. The rest is left to noise.
 LEAST_SHARE = 0.75
 
@@ -80,6 +83,8 @@ class Run:
     latches: list[int]
     kinds: list[str]
     kills: int
+    failovers: int
+    holders: list[int]
     faults: list[str] = field(default_factory=list)
 
     def chosen(self, *systems: str) -> list[str]:
@@ -89,9 +94,9 @@ class Run:
         return latchd_nodes(self.released if system == "released" else self.bin)
 
     def cluster(self, system: str) -> Servers:
-        if system == "etcd":
+        if system in PLACEMENTS["etcd"]:
             return Etcd(self.etcd_program)
-        return ZooKeeper() if system == "zookeeper" else self.latchd(system)
+        return ZooKeeper() if system in PLACEMENTS["zookeeper"] else self.latchd(system)
 
     @cached_property
     def etcd_program(self) -> str:

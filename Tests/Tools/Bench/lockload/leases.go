@@ -98,12 +98,27 @@ func hold() {
 		c := leaseClient{node: n, name: "holder", lease: ids[number/perLease], request: uint64(number % perLease)}
 		_, err := c.acquire("order-"+strconv.Itoa(number), func() { log.Fatalf("latch %d is not free", number) })
 		check(err)
+		if *releases {
+			check(c.release())
+		}
 	})
 	report(figures{"seconds": time.Since(began).Seconds()})
 	awaitEndOfInput()
 	began = time.Now()
 	check((&leaseClient{node: n, lease: ids[0]}).close())
 	report(figures{"revoke_ms": time.Since(began).Seconds() * 1e3})
+}
+
+// idle gives each client a lock, and then only renews until the input ends.
+func idle() {
+	all := connectClients()
+	each(len(all), 64, func(number int) {
+		_, err := all[number].acquire(prefix+"held-"+strconv.Itoa(number), func() {})
+		check(err)
+	})
+	begin()
+	awaitEndOfInput()
+	report(figures{})
 }
 
 // holders holds latches until the input ends, each with a lease and a connection of its own. A

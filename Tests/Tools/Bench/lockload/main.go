@@ -37,12 +37,13 @@ var (
 	duration    = flag.Duration("duration", 2*time.Second, "the time of the measurement")
 	watches     = flag.Int("watches", 0, "cycles with etcd's client: idle watches of other keys")
 	slots       = flag.Int("slots", 1, "cycles of acquire on one latch: its slots; all but one stay held")
+	releases    = flag.Bool("release", false, "hold: release each latch at once")
 	rate        = flag.Float64("rate", 0, "cycles or calls a second; with 0 cycles has no pauses, and flood keeps 64 calls open on each connection")
 )
 
 var modes = map[string]func(){
 	"cycles": cycles, "renew": renew, "hold": hold, "holders": holders, "flood": flood, "leases": leases,
-	"tails": tails, "neighbours": neighbours, "take": take,
+	"tails": tails, "neighbours": neighbours, "take": take, "idle": idle, "failover": failover,
 }
 
 // A connection leads to one node of a lock service.
@@ -87,7 +88,7 @@ func main() {
 	flag.Parse()
 	mode := modes[flag.Arg(0)]
 	if mode == nil || systems[*system] == nil || *endpoints == "" || *clients < 1 || *connections < 1 {
-		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases|tails|neighbours|take")
+		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases|tails|neighbours|take|idle|failover")
 		flag.PrintDefaults()
 		os.Exit(64)
 	}
