@@ -10,15 +10,15 @@ struct Pause: AsyncParsableCommand {
         discussion: """
             The holders go on, waiters keep their places, and a try is busy. A further call replaces your own pause, \
             and never shortens another person's. With --drain, latchctl does evict --drain for all holders at once. \
-            Without it, the latch need not exist.
+            The latch need not exist.
 
             Examples:
               latchctl pause report --reason migration
               latchctl pause scheduler --reason 'new disks' --for 2h --drain 30s
 
             Exit status: 0 paused; 1 the cluster refused or did not answer, or the pause ended during the drain; \
-            2 paused, but a holder that was forced out, now or before, may still act; 4 with --drain, the cluster \
-            knows nothing of this name, and nothing was paused.
+            2 paused, but a holder that was forced out, now or before, may still act; 4 with --drain, the name \
+            is unknown but a similar latch exists, and nothing was paused.
             """)
 
     @Argument(help: "The name of the latch.")
@@ -62,8 +62,7 @@ struct Pause: AsyncParsableCommand {
                 try await cluster.refuseEtcdLock(name, "which cannot be paused")
             }
             if notice.drain != nil, job?.isUnused != false || job?.expectation == nil {
-                try await requireKnown(
-                    (space, name), isExpected: job?.expectation != nil, on: cluster)
+                try await refuseTypo(in: (space, name), on: cluster)
             }
             try await cluster.pause(name, namespace: space, reason: reason, by: author, for: time)
             var latch: LatchInfo? = try await cluster.visibleLatch(name, namespace: space)
@@ -97,17 +96,14 @@ struct Pause: AsyncParsableCommand {
         }
     }
 
-    /// A drain promises that the work has stopped, so it needs evidence that the name is right. An
-    /// earlier pause is none, because it may have had the same typo. An expectation counts
-    /// unless a similar latch exists.
-    private func requireKnown(_ name: FullName, isExpected: Bool, on cluster: LatchCluster)
-        async throws
-    {
+    /// A drain promises that the work has stopped, so an unknown name must not look like that of a
+    /// latch. An earlier pause is no evidence, because it may have had the same typo.
+    private func refuseTypo(in name: FullName, on cluster: LatchCluster) async throws {
         let past: LatchHistory? = try await cluster.past(of: name)
         if past?.mayOverlap == true { return }
         if try await cluster.visibleLatch(name.name, namespace: name.namespace) != nil { return }
         let near: [String] = try await cluster.latches(near: name)
-        if isExpected, near.isEmpty { return }
+        if near.isEmpty { return }
         Console.complain(
             """
             latchctl: not paused: \(noLatch(name))\(didYouMean(near))

@@ -88,6 +88,7 @@ def test_drain_of_a_typo(stage):
     stage.type(drain + "scheduler", 4)
     stage.type(f"latchctl expect scheduler --max-held 1h && {drain} scheduler", 4)
     stage.type(f"latchctl expect quarterly-audit --max-held 1h && {drain} quarterly-audit")
+    stage.type(drain + "first-deployment && latchctl run --if-free first-deployment -- true", 123, "no such latch exists yet")
     stage.call("LatchService/Release", **key)
     stage.type(drain + "scheduler --namespace prod")
 
