@@ -52,6 +52,23 @@ struct ContractTests {
         }
     }
 
+    @Test("a block that keeps its latch after the shutdown is logged")
+    func keptAfterShutdown() async throws {
+        try await RecordedLog.with(settings: .patient { $0.silentWait = .milliseconds(50) }) {
+            _, log, client in
+            let steps = Steps()
+            async let block: Void = client.withLatch("a", ttl: long) { _ in
+                steps.add("begin")
+                try await Task { try await steps.expect("go") }.value
+            }
+            try await steps.expect("begin")
+            await client.shutdown()
+            try await log.expect(#"latch "a": still waiting for cancelled work to end; it should"#)
+            steps.add("go")
+            try await block
+        }
+    }
+
     @Test("the work of a new grant waits for the work of the last one")
     func oneWorkAtATime() async throws {
         try await RecordedLog.with(settings: .patient { $0.silentWait = .milliseconds(50) }) {

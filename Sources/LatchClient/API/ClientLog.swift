@@ -96,6 +96,15 @@ final class ClientLog: Sendable {
         }
     }
 
+    /// Waits for cancelled work, and warns if that takes long.
+    func outwait<Value>(_ work: Task<Value, Never>, of request: ParticipationRequest) async {
+        let wait: UInt64 = beginWait(of: request) {
+            "still waiting for cancelled work to end; it should call grant.check() before each step"
+        }
+        _ = await work.value
+        endWait(wait)
+    }
+
     func endWait(_ number: UInt64) {
         _ = state.withLock { $0.waits.removeValue(forKey: number) }
     }

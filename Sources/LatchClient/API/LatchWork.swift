@@ -124,9 +124,6 @@ final class LatchWork: Sendable {
     }
 
     private func waitForEnd(of task: Task<Void, Never>?) async {
-        guard let task else { return }
-        let wait: UInt64 = log.beginWait(of: request) { "still waiting for cancelled work to end" }
-        await task.value
-        log.endWait(wait)
+        if let task { await log.outwait(task, of: request) }
     }
 }

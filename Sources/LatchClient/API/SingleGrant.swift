@@ -105,7 +105,12 @@ final class SingleGrant: Sendable {
             return (result, self.leave(participation))
         }
         let isLost = state.withLock { state in
-            state.cancelWork = { work.cancelAside() }
+            state.cancelWork = {
+                work.cancelAside()
+                LibraryThread.releases.start {
+                    await participation.calls.log.outwait(work, of: participation.request)
+                }
+            }
             return state.loss != nil && !state.hasWorkEnded
         }
         if isLost { work.cancel() }
