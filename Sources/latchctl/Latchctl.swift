@@ -56,6 +56,7 @@ extension Latchctl {
             }
         }
         let options = arguments[..<rest.startIndex]
+        guard !options.isEmpty else { return arguments }
         var (verbs, choices) = ([String](), configuration.subcommands)
         while let verb = choices.first(where: { name(of: $0) == rest.first }) {
             verbs.append(rest.removeFirst())
@@ -64,8 +65,18 @@ extension Latchctl {
         return verbs.isEmpty ? arguments : verbs + Array(options) + Array(rest)
     }
 
+    /// Parses a correct line with its verb alone, because the parser inspects all verbs that it has.
+    static func parseQuickly(_ words: [String]) -> (any ParsableCommand)? {
+        guard let verb = configuration.subcommands.first(where: { name(of: $0) == words.first }),
+            verb.configuration.subcommands.isEmpty,
+            let command: any ParsableCommand = try? verb.parseAsRoot(Array(words.dropFirst()))
+        else { return nil }
+        return type(of: command) == verb ? command : nil
+    }
+
+    /// An interpolation would search for conformances, once for each verb.
     private static func name(of verb: any ParsableCommand.Type) -> String {
-        verb.configuration.commandName ?? "\(verb)".lowercased()
+        verb.configuration.commandName ?? _typeName(verb, qualified: false).lowercased()
     }
 
     /// Returns a message if the first word is not a verb: an unknown word, or an option before the

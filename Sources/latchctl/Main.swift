@@ -51,7 +51,7 @@ enum Main {
 
     private static func run(_ words: [String]) async {
         do {
-            var command = try await Latchctl.asyncParseAsRoot(words)
+            var command = try Latchctl.parseQuickly(words) ?? Latchctl.parseAsRoot(words)
             if var waiting = command as? any AsyncParsableCommand {
                 try await waiting.run()
             } else {
