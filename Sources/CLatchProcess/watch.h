@@ -42,13 +42,35 @@ static inline uint64_t latchd_raise_file_limit(void) {
     return setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
 }
 
-// Starts a program in the place of this process, and returns its pid or -1. posix_spawn can neither set a limit nor
-// tell a process its own pid. No other thread may change the environment meanwhile. If the program cannot be executed,
-// the child writes the error to `report`. An empty `value` sets no variable.
+// Tells a new child that systemd's variables for the process `former` mean it.
+static inline void latchd_stand_in_for(pid_t former) {
+    char own[16];
+    snprintf(own, sizeof own, "%d", getpid());
+    const char *names[] = {"LISTEN_PID", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"};
+    for (int i = 0; i < 3; i++) {
+        const char *meant = getenv(names[i]);
+        if (meant && atoi(meant) == former) setenv(names[i], own, 1);
+    }
+    unsetenv("LISTEN_PIDFDID");
+}
+
+// Gives a new child the signals with which its program starts.
+static inline void latchd_reset_signals(uint64_t ignored, const sigset_t *blocked) {
+    for (int number = 1; number <= 64; number++) {
+        // SIG_DFL would discard a pending SIGWINCH.
+        struct sigaction now;
+        if ((ignored >> (number - 1)) & 1) signal(number, SIG_IGN);
+        else if (sigaction(number, NULL, &now) == 0 && now.sa_handler != SIG_DFL) signal(number, SIG_DFL);
+    }
+    pthread_sigmask(SIG_SETMASK, blocked, NULL);
+}
+
+// Starts a program in the place of this process, and returns its pid or -1. posix_spawn cannot tell a process its own
+// pid. No other thread may change the environment meanwhile. If the program cannot be executed, the child writes the
+// error to `report`. An empty `value` sets no variable.
 static inline pid_t latchd_start_program(char *const *words, const char *variable, const char *value, uint64_t ignored,
-                                         const sigset_t *blocked, uint64_t mark, int report) {
-    char parent[16], own[16];
-    snprintf(parent, sizeof parent, "%d", getpid());
+                                         const sigset_t *blocked, int report) {
+    pid_t parent = getpid();
     sigset_t all, before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
@@ -57,17 +79,9 @@ static inline pid_t latchd_start_program(char *const *words, const char *variabl
         pthread_sigmask(SIG_SETMASK, &before, NULL);
         return child;
     }
-    snprintf(own, sizeof own, "%d", getpid());
-    const char *names[] = {"LISTEN_PID", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"};
-    for (int i = 0; i < 3; i++) {
-        const char *meant = getenv(names[i]);
-        if (meant && strcmp(meant, parent) == 0) setenv(names[i], own, 1);
-    }
-    unsetenv("LISTEN_PIDFDID");
+    latchd_stand_in_for(parent);
     if (*value) setenv(variable, value, 1);
-    latchd_set_mark(0, mark);
-    for (int number = 1; number <= 64; number++) signal(number, (ignored >> (number - 1)) & 1 ? SIG_IGN : SIG_DFL);
-    pthread_sigmask(SIG_SETMASK, blocked, NULL);
+    latchd_reset_signals(ignored, blocked);
     execvp(words[0], words);
     int error = errno;
     _exit(write(report, &error, sizeof error) < 0 ? 125 : 127);

@@ -80,6 +80,10 @@ struct ClusterOptions: ParsableArguments {
         return URL(fileURLWithPath: directory).path
     }
 
+    func will() throws -> Will {
+        Will(endpoints: try addresses().joined(separator: ","), tls: tlsDirectory ?? "")
+    }
+
     /// Returns the status without the default addresses that belong to no node. An address that the
     /// user named stays.
     func relevant(_ status: ClusterStatus) -> ClusterStatus {

@@ -16,18 +16,36 @@ struct Guard: AsyncParsableCommand {
             but LATCHCTL_ENDPOINTS and LATCHCTL_TLS serve both.
 
             Signals, the terminal and the exit status pass through. The guard works as process 1, and restarts \
-            nothing. The program also runs if the cluster does not answer, or if the guard is killed. Give a systemd \
+            nothing. The program also runs if the cluster does not answer. Give a systemd \
             unit KillMode=mixed, and with Type=notify also NotifyAccess=all.
 
+            With --kill-mode mixed, the guard owns its program, as latchctl run does. A stop reaches the program once. \
+            The program ends with a killed guard, and its other processes end with the program. Without that option, \
+            the program outlives a killed guard.
+
             Examples:
-              latchctl guard -- ./service
-              latchctl guard --tls /etc/shop/tls -- gunicorn --workers 4 shop:app
+              latchctl guard --kill-mode mixed -- ./service
+              latchctl guard --kill-mode mixed --tls /etc/shop/tls -- gunicorn --workers 4 shop:app
 
             Exit status: that of the program, 125 latchctl failed before the start, 126 the program cannot be \
             executed, 127 the program was not found, 64 wrong usage. A signal that ends the program ends latchctl too.
             """)
 
+    enum KillMode: String, CaseIterable, ExpressibleByArgument {
+        case none
+        case mixed
+    }
+
     @OptionGroup var cluster: ClusterOptions
+
+    @Option(
+        help: ArgumentHelp(
+            "Whether the guard ends the program's processes (mixed), or only watches them (none).",
+            valueName: "mode"))
+    var killMode: KillMode = .none
+
+    @Flag(help: "Print a line for each lease that the guard watches.")
+    var verbose: Bool = false
 
     @Argument(
         parsing: .postTerminator,
@@ -45,16 +63,16 @@ struct Guard: AsyncParsableCommand {
         Thread.detachNewThread { [self] in
             CrashWatch.run(
                 Array(rawArguments.suffix(program.count)), closedStreams: Main.closedStreams,
-                makeCluster: makeCluster)
+                isVerbose: verbose, connect: connect)
         }
         while true { try await Task.sleep(for: .seconds(86_400)) }
     }
 
-    private func makeCluster() throws -> LatchCluster {
+    private func connect() throws -> (LatchCluster, Will?) {
         if let tls: String = cluster.tls, !tls.isEmpty, access(tls + "/", X_OK) != 0 {
             let reason: String = String(cString: strerror(errno))
             throw RunFailure("--tls \(printable(tls)): \(reason)")
         }
-        return try cluster.makeCluster()
+        return try (cluster.makeCluster(), killMode == .mixed ? cluster.will() : nil)
     }
 }

@@ -226,20 +226,15 @@ struct Run: AsyncParsableCommand {
                 "latchctl run needs Linux, because its guard uses system calls that only Linux has"
             )
             #else
-            // Read the open descriptors before the network library opens any.
-            let inherited = Descriptors.current
-            let plan = RunSession.Plan(
-                name: latch.name, namespace: latch.namespace,
-                participant: participant.makeName(), isNameUnique: participant.participant == nil,
-                value: holding.publish ?? "",
-                rules: rules, timeout: cluster.timeout.duration,
-                command: Array(rawArguments.suffix(command.count)),
-                jeopardyCommand: onJeopardy.flatMap(commandWords) ?? [],
-                environment: [
-                    ClusterOptions.variable: try cluster.addresses().joined(separator: ","),
-                    ClusterOptions.tlsVariable: cluster.tlsDirectory ?? "",
-                ],
-                isQuiet: quiet, inherited: inherited, explain: explain)
+            var plan = RunSession.Plan(
+                name: latch.name, participant: participant.makeName(), rules: rules,
+                will: try cluster.will())
+            (plan.namespace, plan.value) = (latch.namespace, holding.publish ?? "")
+            plan.isNameUnique = participant.participant == nil
+            plan.command = Array(rawArguments.suffix(command.count))
+            plan.jeopardyCommand = onJeopardy.flatMap(commandWords) ?? []
+            (plan.timeout, plan.isQuiet) = (cluster.timeout.duration, quiet)
+            plan.explain = explain
             let cluster = try cluster.makeCluster(
                 wait: rules.isOnlyIfFree ? nil : wait?.duration, workTime: budget.untilTerm,
                 registers: !holdIfKilled)

@@ -231,15 +231,13 @@ struct RunContractTests {
             var rules = RunRules(budget: RunBudget(ttl: .seconds(60)))
             rules.minimumInterval = .seconds(3_600)
             let plan = RunSession.Plan(
-                name: "overtaken", namespace: "default", participant: "late",
-                isNameUnique: true, value: "", rules: rules, timeout: .seconds(30), command: [],
-                jeopardyCommand: [], environment: [:], isQuiet: true, inherited: .current,
-                explain: { $0.description })
+                name: "overtaken", participant: "late", rules: rules,
+                will: Will(endpoints: "", tls: ""))
             let own = OwnRequests(participant: "late", isNameUnique: true, since: .now)
             let (inputs, feed) = AsyncStream<RunCore.Input>.makeStream()
             let held = Held()
             let entrant = Entrant(
-                plan, rules: rules, replacing: own, cluster: machine.client, held: held
+                plan: plan, rules: rules, replaced: own, cluster: machine.client, held: held
             ) { feed.yield($0) }
             let taking = Task { await entrant.takePart() }
             defer { taking.cancel() }

@@ -54,9 +54,8 @@ struct GuardProcessTests {
     ) throws -> GuardLink {
         let words = ["sh", "-c", "exec 9>>\"$1/lock\"; flock -s 9; " + script, "sh"]
         return try GuardLink(
-            timing: timing, deadline: .now + life, sharesGroup: false, jeopardyCommand: [],
-            command: (words + [place.folder.path]).map(cString), environment: [:],
-            signals: SignalState(), program: program)
+            GuardSetup(timing: timing, deadline: .now + life),
+            command: (words + [place.folder.path]).map(cString), program: program)
     }
 
     private static let timing = GuardTiming(
@@ -66,7 +65,7 @@ struct GuardProcessTests {
     private func reports(of link: GuardLink, at place: Place) async -> [GuardReport] {
         defer { link.end() }
         var reports: [GuardReport] = []
-        for await report in link.reports {
+        for await report in link.reading.reports {
             reports.append(report)
             if report == .gone, place.isUsed { #expect(place.isDeserted()) }
         }
@@ -109,7 +108,7 @@ struct GuardProcessTests {
             let link = try start(
                 "exec setpriv \(change) sh -c 'sleep 600 & echo up; wait' > \"$1/up\"", at: place)
             defer { link.end() }
-            for await report in link.reports { if case .started = report { break } }
+            for await report in link.reading.reports { if case .started = report { break } }
             try await poll { place.text("up") == "up\n" }
             #expect(!place.isDeserted())
             kill(link.pid, SIGKILL)
@@ -223,7 +222,7 @@ struct GuardProcessTests {
             try limitFiles(of: link.pid, to: 3)
             link.send(.end)
             var reports: [GuardReport] = []
-            for await report in link.reports {
+            for await report in link.reading.reports {
                 reports.append(report)
                 guard report == .exited(.signaled(SIGTERM)) else { continue }
                 #expect(reports.contains(.blind(errno: EMFILE)), "\(reports)")
@@ -262,9 +261,8 @@ struct GuardProcessTests {
         func message(program: String, _ argument: String) -> String {
             let error = #expect(throws: RunFailure.self) {
                 try GuardLink(
-                    timing: Self.timing, deadline: .now + .seconds(10), sharesGroup: false,
-                    jeopardyCommand: [], command: ["true", argument].map(cString),
-                    environment: [:], signals: SignalState(), program: program)
+                    GuardSetup(timing: Self.timing), command: ["true", argument].map(cString),
+                    program: program)
             }
             return error?.message ?? ""
         }

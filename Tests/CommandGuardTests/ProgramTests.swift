@@ -31,10 +31,10 @@ struct ProgramTests {
         let path = "\(folder)/other:\(folder)/bin:/usr/bin:/bin"
         let command = name.hasPrefix("./") ? folder + name.dropFirst() : name
         let link = try GuardLink(
-            timing: Rehearsal.timing, deadline: .now + Rehearsal.limit, sharesGroup: false,
-            jeopardyCommand: [], command: [cString(command)], environment: ["PATH": path],
-            signals: SignalState(), isRehearsal: true, program: BuiltPrograms.latchctl.path)
-        let obstacle = await Rehearsal.obstacle(in: link.reports)
+            GuardSetup(timing: RunBudget(ttl: .seconds(10)).timing, rehearses: true),
+            command: [cString(command)], environment: ["PATH": path],
+            program: BuiltPrograms.latchctl.path)
+        let obstacle = await GuardLink.obstacle(in: link.reading)
         link.end()
         #expect(access(folder + "/job.ran", F_OK) != 0, "the rehearsal has run the command")
         return (obstacle, try shell("cd \"$2\"; PATH=$0 exec env \"$1\"", path, command, folder))

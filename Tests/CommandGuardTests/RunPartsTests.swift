@@ -112,25 +112,33 @@ struct RunPartsTests {
 
     @Test("a guard reads its command line as latchctl wrote it")
     func setup() throws {
-        let setup = GuardProcess.Setup(
-            control: 5, report: 6,
-            timing: GuardTiming(
-                killGrace: .milliseconds(1), margin: .milliseconds(2), jeopardyLead: .seconds(3),
-                sparesChildren: true),
-            deadline: BootTime(nanoseconds: 99), sharesGroup: true,
-            signals: SignalState(ignored: .max, blocked: 5),
-            jeopardyCommand: ["j", "k"].map(cString), command: ["c", "", "d"].map(cString),
-            vigil: Vigil(pipe: 7, ticket: "a.1"))
-        let read = try #require(GuardProcess.Setup(setup.arguments))
-        #expect(read.control == 5 && read.report == 6 && read.timing == setup.timing)
-        #expect(read.deadline == setup.deadline)
-        #expect(read.vigil.pipe == 7 && read.vigil.ticket == "a.1")
-        #expect(read.sharesGroup && read.signals.ignored == .max && read.signals.blocked == 5)
-        #expect(read.jeopardyCommand.map { String(cString: $0) } == ["j", "k"])
-        #expect(read.command.map { String(cString: $0) } == ["c", "", "d"])
-        #expect(GuardProcess.Setup(Array(setup.arguments.prefix(9))) == nil)
-        let withoutCommand = Array(setup.arguments.dropLast(3))
-        #expect(GuardProcess.Setup(withoutCommand) == nil)
+        let setup = GuardSetup(timing: RunBudget(ttl: .seconds(7)).timing, deadline: .now, will: 7)
+        let read = try #require(GuardSetup(argument: setup.argument))
+        #expect(read.timing == setup.timing && read.deadline == setup.deadline && read.will == 7)
+        #expect(GuardSetup(argument: String(setup.argument.dropFirst(4))) == nil)
+    }
+
+    @Test("a will that is too long for its pipe has no part of a ticket")
+    func will() throws {
+        let ends = try GuardLink.pipe()
+        defer { for end in [ends.read, ends.write] { close(end) } }
+        for end in [ends.read, ends.write] { _ = fcntl(end, F_SETFL, O_NONBLOCK) }
+        var will = Will(endpoints: "a:1", tls: "")
+        will.tickets = (0..<9_000).map { "\($0).ticket" }
+        will.put(into: ends.write)
+        let tickets = try #require(Will.take(from: ends.read)).tickets
+        #expect((100..<9_000).contains(tickets.count) && will.tickets.starts(with: tickets))
+        #expect(Will.take(from: ends.read) == nil)
+    }
+
+    @Test("a holder sleeps until its next renewal is due, and a waiter or a late holder does not")
+    func pause() {
+        let (budget, short) = (RunBudget(ttl: .seconds(12)), RunBudget(ttl: .seconds(4)))
+        #expect(budget.pause(left: budget.life) == .milliseconds(4_250))
+        #expect(short.pause(left: short.life) == .milliseconds(600))
+        for left in [nil, Duration.seconds(7)] {
+            #expect(budget.pause(left: left) == .milliseconds(250))
+        }
     }
 
     @Test("the fields of /proc/PID/stat are found for any process name")

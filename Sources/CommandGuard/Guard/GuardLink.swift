@@ -3,35 +3,31 @@ import Foundation
 
 /// The connection of latchctl to the guard: the process and three pipes.
 final class GuardLink {
-    /// The reports of the guard. The sequence ends with the guard or with this link.
-    let reports: AsyncStream<GuardReport>
+    typealias Reading = (
+        reports: AsyncStream<GuardReport>, output: AsyncStream<GuardReport>.Continuation
+    )
 
     /// The child of this process: the guard, or its ``Keeper``.
     let pid: Int32
-    private let control: Int32
-    private let output: AsyncStream<GuardReport>.Continuation
-    /// See ``Vigil/pipe``. With its own reading end, the write cannot fail.
-    private let vigil: (read: Int32, write: Int32)
     let sharesGroup: Bool
-    let ticket: String
+    /// The pipe with the reports. Read either it or ``reading``.
+    let answers: Int32
+    /// The reports end with the guard or with this link.
+    private(set) lazy var reading: Reading = Self.read(answers)
+    private let control: Int32
+    /// With its own reading end, this process can take its ``Will`` back.
+    private let will: (read: Int32, write: Int32)
     private var isCollected = false
 
     /// Starts a guard, which starts the command.
     ///
     /// - Parameters:
-    ///   - deadline: With ``GuardProcess/Setup/noGrant``, the guard waits for ``begin(_:)``.
-    ///   - sharesGroup: Whether the command runs in the process group of this process.
     ///   - environment: The variables to add to the environment of this process.
-    ///   - signals: The state in which the command starts.
-    ///   - isRehearsal: Whether the guard only checks the command. See ``Rehearsal``.
-    ///   - ticket: See ``Vigil/ticket``.
     ///   - program: The path of latchctl.
     /// - Throws: ``RunFailure``. No process was started then.
     init(
-        timing: GuardTiming, deadline: BootTime, sharesGroup: Bool, jeopardyCommand: [String],
-        command: [UnsafeMutablePointer<CChar>], environment: [String: String],
-        signals: SignalState, isRehearsal: Bool = false, ticket: String = "",
-        program: String = ownProgram
+        _ setup: GuardSetup, command: [UnsafeMutablePointer<CChar>], jeopardyCommand: [String] = [],
+        environment: [String: String] = [:], program: String = ownProgram
     ) throws(RunFailure) {
         // The descriptors to close after an error.
         var own: [Int32] = []
@@ -42,34 +38,34 @@ final class GuardLink {
         let answers = try Self.pipe()
         defer { close(answers.write) }
         own.append(answers.read)
-        let vigil = try Self.pipe()
-        own += [vigil.read, vigil.write]
-        let arguments = GuardProcess.Setup(
-            control: orders.read, report: answers.write, timing: timing, deadline: deadline,
-            sharesGroup: sharesGroup, signals: signals,
-            jeopardyCommand: jeopardyCommand.map(cString),
-            command: command, isRehearsal: isRehearsal,
-            vigil: Vigil(pipe: vigil.read, ticket: ticket)
-        ).arguments
-        defer { for text in arguments.dropLast(command.count) { text.deallocate() } }
+        let will = try Self.pipe()
+        own += [will.read, will.write]
+        var setup: GuardSetup = setup
+        (setup.control, setup.report, setup.will) = (orders.read, answers.write, will.read)
+        setup.jeopardyWords = jeopardyCommand.count
+        let words = (["latchctl", GuardProcess.mode, setup.argument] + jeopardyCommand).map(cString)
+        defer { for text in words { text.deallocate() } }
         let (pid, error) = Spawn(
-            path: program, arguments: arguments, kept: [orders.read, answers.write, vigil.read],
-            signals: SignalState(ignored: signals.ignored, blocked: .max),
-            leadsGroup: !sharesGroup, environment: environment
+            path: program, arguments: words + command,
+            kept: [orders.read, answers.write, will.read],
+            signals: SignalState(ignored: setup.signals.ignored, blocked: .max),
+            leadsGroup: !setup.sharesGroup, environment: environment
         ).start()
         guard error == 0 else {
             throw RunFailure(
                 "cannot start the guard of the command (\(program))", errno: error)
         }
         own = []
-        self.pid = pid
-        self.vigil = vigil
-        self.ticket = ticket
-        self.sharesGroup = sharesGroup
-        control = orders.write
+        (self.pid, self.will, self.answers) = (pid, will, answers.read)
+        (sharesGroup, control) = (setup.sharesGroup, orders.write)
         // If the guard is stopped, a full pipe must not block latchctl.
-        _ = fcntl(control, F_SETFL, O_NONBLOCK)
-        (reports, output) = Self.read(answers.read)
+        for end in [control, will.read, will.write] { _ = fcntl(end, F_SETFL, O_NONBLOCK) }
+    }
+
+    /// Replaces the will.
+    func leave(_ new: Will?) {
+        Will.take(from: will.read)
+        new?.put(into: will.write)
     }
 
     /// Whether the guard still reads orders.
@@ -119,19 +115,21 @@ final class GuardLink {
     }
 
     /// Kills the guard if it still runs, and collects it. The sequence of reports ends.
-    func end() {
-        _ = write(vigil.write, [0] as [UInt8], 1)
-        for descriptor in [vigil.read, vigil.write, control] { close(descriptor) }
+    func end(mayHang: Bool = false) {
+        leave(nil)
+        for descriptor in [will.read, will.write, control] { close(descriptor) }
         if !isCollected {
             // A keeper collects its guard first, which would otherwise be left to process 1.
             var state: siginfo_t = siginfo_t()
-            if sharesGroup { waitid(P_PID, id_t(pid), &state, WEXITED | WSTOPPED | WNOWAIT) }
+            if sharesGroup, !mayHang {
+                waitid(P_PID, id_t(pid), &state, WEXITED | WSTOPPED | WNOWAIT)
+            }
             kill(pid, SIGKILL)
             var status: Int32 = 0
             while waitpid(pid, &status, 0) < 0, errno == EINTR {}
             isCollected = true
         }
-        output.finish()
+        reading.output.finish()
     }
 
     /// Creates a pipe. Programs that this process starts do not inherit its ends.
@@ -148,9 +146,7 @@ final class GuardLink {
     ///
     /// It uses a thread. On Linux, a dispatch source that is cancelled while its pipe ends makes
     /// libdispatch read freed memory.
-    static func read(
-        _ descriptor: Int32
-    ) -> (reports: AsyncStream<GuardReport>, output: AsyncStream<GuardReport>.Continuation) {
+    static func read(_ descriptor: Int32) -> Reading {
         let (stream, output) = AsyncStream<GuardReport>.makeStream()
         Thread.detachNewThread {
             var (lines, chunk) = (LineBuffer(), [UInt8](repeating: 0, count: 4_096))

@@ -9,10 +9,11 @@ import LatchConsole
 /// before the guard collects the command. The guard is also a subreaper, so it never loses sight of
 /// a descendant.
 package final class GuardProcess {
-    /// The first argument of this mode. ``Setup`` reads the others.
+    /// The first argument of this mode. A ``GuardSetup`` and the words follow.
     package static let mode = "__guard"
 
-    private let setup: Setup
+    private let setup: GuardSetup
+    private let words: [UnsafeMutablePointer<CChar>]
     private let timer: Int32
     private let signals: Int32
     /// The pipe from the ``Keeper``. Negative: there is none.
@@ -33,17 +34,18 @@ package final class GuardProcess {
     private var isFinished = false
 
     package static func main() -> Never {
-        guard let setup = Setup(rawArguments) else {
+        let all: [UnsafeMutablePointer<CChar>] = rawArguments
+        guard all.count > 3, let setup = GuardSetup(argument: String(cString: all[2])) else {
             Console.complain("latchctl: \(mode) is for latchctl run alone")
             exit(RunExit.failure)
         }
         _ = latchd_set_name("latchctl-guard")
         do {
-            try GuardProcess(setup).run()
+            try GuardProcess(setup, words: Array(all[3...])).run()
             // The keeper has the vigil then.
             if setup.sharesGroup { _exit(0) }
             setup.hangUp()
-            setup.vigil.keep()
+            Vigil.keep(at: setup.will)
         } catch {
             // The command was not started.
             error.write(to: setup.report)
@@ -53,10 +55,10 @@ package final class GuardProcess {
     }
 
     /// - Throws: ``GuardReport/failed(_:errno:)``.
-    private init(_ setup: Setup) throws(GuardReport) {
-        self.setup = setup
-        core = GuardCore(timing: setup.timing, deadline: setup.deadline)
-        for descriptor in [setup.control, setup.report, setup.vigil.pipe] {
+    private init(_ setup: GuardSetup, words: [UnsafeMutablePointer<CChar>]) throws(GuardReport) {
+        (self.setup, self.words) = (setup, words)
+        core = GuardCore(timing: setup.timing, deadline: setup.deadline ?? .now)
+        for descriptor in [setup.control, setup.report, setup.will] {
             _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
         }
         // If SIGCHLD is ignored, the kernel collects the children itself and sends no signal.
@@ -68,9 +70,8 @@ package final class GuardProcess {
         sigprocmask(SIG_SETMASK, &all, nil)
         // If the guard is stopped when latchctl dies, SIGCONT lets it continue.
         _ = latchd_signal_at_parents_death(SIGCONT)
-        let heard: [Int32] = [SIGCHLD, SIGCONT] + RunSignals.passed
-        var set: sigset_t = SignalState.set(heard.map(SignalState.bit).reduce(0, |))
-        signals = latchd_signal_descriptor(&set)
+        sigdelset(&all, SIGPIPE)
+        signals = latchd_signal_descriptor(&all)
         guard signals >= 0 else { throw .failed(.signals, errno: errno) }
         timer = latchd_boot_timer()
         guard timer >= 0 else { throw .failed(.timer, errno: errno) }
@@ -78,34 +79,50 @@ package final class GuardProcess {
         let own = latchd_open_process(getpid())
         guard own >= 0 else { throw .failed(.descriptors, errno: errno) }
         close(own)
-        do {
-            try Descendants.probe()
-        } catch {
-            throw .failed(.processes, errno: error.errno)
+        guard (try? Descendants.entry(of: getpid())) != nil else {
+            throw .failed(.processes, errno: errno)
         }
     }
 
     private func run() throws(GuardReport) {
+        if setup.rehearses,
+            let found = Program.obstacle(to: Program.bytes(words[setup.jeopardyWords]))
+        {
+            tell(.notExecuted(found))
+        }
         if setup.sharesGroup {
             keeper = try Keeper.split(setup, signals: signals)
             _ = latchd_signal_at_parents_death(SIGCONT)
             guard latchd_become_subreaper() == 0 else { throw .failed(.orphans, errno: errno) }
         }
-        if setup.deadline == Setup.noGrant {
+        if setup.rehearses {
+            let child: Int32 = latchd_fork()
+            guard child >= 0 else { throw .failed(.command, errno: errno) }
+            if child == 0 { _exit(0) }
+            waitpid(child, nil, 0)
+            tell(.ready)
+        }
+        if setup.deadline == nil {
             guard let deadline: BootTime = awaitGrant() else { return }
             core = GuardCore(timing: setup.timing, deadline: deadline)
         }
         try start()
-        if !setup.sharesGroup { setup.vigil.prepare() }
+        if setup.standsInFor != nil { Descriptors.current.leaveStreams() }
+        // A short command does not pay for the vigil.
+        var prepareAt: BootTime? = setup.sharesGroup ? nil : .now + .milliseconds(50)
         while !isFinished {
             let due: BootTime = core.wake(after: .now)
-            let wake: BootTime = min(due, relay.wake ?? due)
+            let wake: BootTime = min(due, relay.wake ?? due, prepareAt ?? due)
             _ = latchd_set_boot_timer(timer, UInt64(max(1, wake.nanoseconds)))
             wait()
             if isControlOpen { readControl() }
             reap()
             step(.tick)
             for number in relay.takeDue(at: .now) { signalSharedGroup(number) }
+            if let moment = prepareAt, moment <= .now {
+                prepareAt = nil
+                Vigil.prepare()
+            }
         }
     }
 
@@ -119,7 +136,7 @@ package final class GuardProcess {
             // One byte at a time leaves the later orders in the pipe.
             var byte: UInt8 = 0
             if sources[0].revents != 0 {
-                if read(keeper, &byte, 1) == 0 { outliveKeeper() }
+                if read(keeper, &byte, 1) == 0 { endAtOnce() }
                 continue
             }
             guard read(setup.control, &byte, 1) == 1 else { return nil }
@@ -129,10 +146,10 @@ package final class GuardProcess {
         }
     }
 
-    private func outliveKeeper() -> Never {
+    private func endAtOnce() -> Never {
         Keeper.killAll()
         setup.hangUp()
-        setup.vigil.keep()
+        Vigil.keep(at: setup.will)
     }
 
     private func start() throws(GuardReport) {
@@ -144,8 +161,10 @@ package final class GuardProcess {
         }
         // The command has missed the signals so far, so they must be passed on.
         while latchd_next_signal(signals) != 0 {}
-        let (pid, gate): (Int32, Int32) = try trampoline(to: setup.command, report: setup.report)
-            .split(blocking: setup.signals.blocked, leadsGroup: !setup.sharesGroup)
+        let (pid, gate): (Int32, Int32) = try Trampoline(
+            latestStart: core.latestStart, report: setup.report,
+            command: Array(words[setup.jeopardyWords...])
+        ).split(setup)
         defer { close(gate) }
         command = pid
         // If this fails, the trampoline's request to the kernel remains.
@@ -156,20 +175,11 @@ package final class GuardProcess {
         _ = write(gate, [0] as [UInt8], 1)
     }
 
-    private func trampoline(to words: [UnsafeMutablePointer<CChar>], report: Int32) -> Trampoline {
-        Trampoline(
-            guardID: getpid(), latestStart: core.latestStart, report: report,
-            command: words, isRehearsal: setup.isRehearsal)
-    }
-
     /// Waits until the timer fires, a signal comes, or latchctl or the keeper sends something.
     private func wait() {
-        var sources = [
-            pollfd(fd: timer, events: Int16(POLLIN), revents: 0),
-            pollfd(fd: signals, events: Int16(POLLIN), revents: 0),
-            pollfd(fd: keeper, events: Int16(POLLIN), revents: 0),
-            pollfd(fd: setup.control, events: Int16(POLLIN), revents: 0),
-        ]
+        var sources: [pollfd] = [timer, signals, keeper, setup.control].map {
+            pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
+        }
         poll(&sources, nfds_t(isControlOpen ? 4 : 3), -1)
         readSignals()
     }
@@ -186,7 +196,7 @@ package final class GuardProcess {
         }
         var number: UInt8 = 0
         while keeper >= 0, case let count = read(keeper, &number, 1), count >= 0 {
-            if count == 0 { outliveKeeper() }
+            if count == 0 { endAtOnce() }
             relay.keeperGot(Int32(number), at: .now)
         }
     }
@@ -198,6 +208,8 @@ package final class GuardProcess {
             let count = read(setup.control, &chunk, chunk.count)
             guard count > 0 else {
                 if count < 0, errno == EINTR { continue }
+                // A SIGKILL for `latchctl guard` is meant for its program.
+                if setup.standsInFor != nil { endAtOnce() }
                 isControlOpen = false
                 return step(.orphaned)
             }
@@ -223,8 +235,7 @@ package final class GuardProcess {
                 let exited = child.si_code == Int32(CLD_EXITED)
                 return step(.commandEnded(exited ? .exited(status) : .signaled(status)))
             }
-            var collected: Int32 = 0
-            waitpid(pid, &collected, 0)
+            waitpid(pid, nil, 0)
         }
     }
 
@@ -300,38 +311,25 @@ package final class GuardProcess {
         let numbers = number == SIGTERM ? [SIGTERM, SIGCONT] : [number]
         // The successor of a dead latchctl waits, and the search costs time for every process of
         // the machine. Look before the signal, while the tree stands still.
-        let isOneGroup: Bool = !isControlOpen && isAllInCommandsGroup()
+        let isOneGroup: Bool = !isControlOpen && Children.areAll(in: command)
         // The group first: this takes one call and misses no process of the group.
         for number in numbers { signalGroup(number) }
         if isOneGroup { return }
         let group: Int32 = getpgrp()
         let told: BootTime? = core.isEndingLeftovers ? groupTerminatedAt : nil
+        let spared: [Int32] = core.isEndingLeftovers ? Children.belowGuards() : []
         look { [command, core] () throws(Descendants.Unreadable) in
             // The search of `/proc` may take too long, so it has a limit.
             try Descendants.signal(numbers, until: core.latestKill, onceIn: group) {
-                $0.group == command || ($0.group == group && told.map($0.existed) == true)
+                $0.group == command || spared.contains($0.pid)
+                    || ($0.group == group && told.map($0.existed) == true)
             }
         }
     }
 
-    /// Whether a short walk finds only processes of the command's group. One that it misses still
-    /// gets SIGKILL.
-    private func isAllInCommandsGroup() -> Bool {
-        var rest: [Int32] = [getpid()]
-        for count in 0..<32 {
-            // A kernel without lists of children does not even show the command.
-            guard let pid: Int32 = rest.popLast() else { return count > 1 }
-            guard let children: [Int32] = try? Children.listed(of: pid),
-                children.allSatisfy({ getpgid($0) == command })
-            else { return false }
-            rest += children
-        }
-        return false
-    }
-
     private func killAll() {
         signalGroup(SIGKILL)
-        if command != 0 { kill(command, SIGKILL) }
+        signalCommand(SIGKILL)
         look { [command] () throws(Descendants.Unreadable) in
             try Children.kill(but: command)
         }
@@ -352,8 +350,7 @@ package final class GuardProcess {
                 try Children.living(but: command)
             }
             guard let others, others.isEmpty else { return true }
-            var status: Int32 = 0
-            waitpid(command, &status, 0)
+            waitpid(command, nil, 0)
             command = 0
         }
         return Children.collectEnded()
@@ -374,9 +371,11 @@ package final class GuardProcess {
     }
 
     private func startJeopardyCommand() {
-        guard !setup.jeopardyCommand.isEmpty else { return }
+        guard setup.jeopardyWords > 0 else { return }
         // A fork would copy the pipes whose end kills the command.
-        let first: Trampoline = trampoline(to: setup.jeopardyCommand, report: -1)
+        let first: Trampoline = Trampoline(
+            latestStart: core.latestStart, report: -1, command: Array(words[..<setup.jeopardyWords])
+        )
         let spawn: Spawn = Spawn(
             path: ownProgram, arguments: first.arguments, signals: setup.signals,
             environment: ["LATCHD_EVENT": "jeopardy"])

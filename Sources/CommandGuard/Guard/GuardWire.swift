@@ -103,6 +103,8 @@ enum GuardNeed: String, CaseIterable, Sendable {
 /// A message from the guard to latchctl: one line in a pipe. If the pipe ends without
 /// ``GuardReport/gone``, the guard has died.
 enum GuardReport: Error, Hashable {
+    /// The rehearsal is over, and the guard waits for the grant.
+    case ready
     /// The command runs. The number is its pid.
     case started(Int32)
     /// The command could not be started, because this feature failed.
@@ -129,6 +131,7 @@ enum GuardReport: Error, Hashable {
         switch self {
         case .started(let pid): "started \(pid)"
         case .failed(let need, let number): "failed \(need.rawValue) \(number)"
+        case .ready: "ready"
         case .late: "late"
         case .notExecuted(let obstacle): "unexecuted \(obstacle.errno) \(obstacle.cause)"
         case .blind(let number): "blind \(number)"
@@ -156,7 +159,7 @@ enum GuardReport: Error, Hashable {
         let number = line.split(separator: " ").last.flatMap { Int32($0) } ?? 0
         var reports: [Self] = [
             .started(number), .late, .blind(errno: number), .jeopardy, .exited(.exited(number)),
-            .exited(.signaled(number)), .gone, .told,
+            .exited(.signaled(number)), .gone, .told, .ready,
         ]
         reports += GuardReason.allCases.map { .ending($0) }
         reports += GuardNeed.allCases.map { .failed($0, errno: number) }

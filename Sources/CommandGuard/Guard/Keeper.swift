@@ -13,7 +13,7 @@ enum Keeper {
     /// - Parameters:
     ///   - signals: The descriptor from which each of the two reads its own signals.
     /// - Returns: A pipe with a byte for each signal that the keeper gets. It ends with the keeper.
-    static func split(_ setup: GuardProcess.Setup, signals: Int32) throws(GuardReport) -> Int32 {
+    static func split(_ setup: GuardSetup, signals: Int32) throws(GuardReport) -> Int32 {
         var ends: [Int32] = [0, 0]
         guard latchd_pipe(&ends) == 0 else { throw .failed(.keeper, errno: errno) }
         let child: Int32 = latchd_fork()
@@ -42,9 +42,10 @@ enum Keeper {
     }
 
     private static func keep(
-        _ child: Int32, _ setup: GuardProcess.Setup, signals: Int32, pipe: Int32
+        _ child: Int32, _ setup: GuardSetup, signals: Int32, pipe: Int32
     ) -> Never {
         setup.hangUp()
+        if setup.standsInFor != nil { Descriptors.current.leaveStreams() }
         guard setsid() >= 0 else { _exit(RunExit.failure) }
         _ = fcntl(pipe, F_SETFL, O_NONBLOCK)
         _ = write(pipe, [0] as [UInt8], 1)
@@ -60,7 +61,7 @@ enum Keeper {
             else { continue }
             if state.si_code != Int32(CLD_STOPPED) {
                 killAll()
-                setup.vigil.keep()
+                Vigil.keep(at: setup.will)
             }
             kill(child, SIGCONT)
         }

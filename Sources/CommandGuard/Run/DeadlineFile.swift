@@ -12,6 +12,7 @@ import Synchronization
 final class DeadlineFile: Sendable {
     /// The environment variable with the path of the file.
     static let variable = "LATCHD_DEADLINE_FILE"
+    private static let name: String = "/deadline.json"
 
     let path: String
     private let queue: DispatchQueue = DispatchQueue(label: "deadline file")
@@ -33,7 +34,7 @@ final class DeadlineFile: Sendable {
                 URL(fileURLWithPath: place).appendingPathComponent("latchctl-XXXXXX").path)
             defer { name.deallocate() }
             if mkdtemp(name) != nil {
-                path = String(cString: name) + "/deadline.json"
+                path = String(cString: name) + Self.name
                 return
             }
             if place == temporary { reason = String(cString: strerror(errno)) }
@@ -85,14 +86,9 @@ final class DeadlineFile: Sendable {
         }
     }
 
-    /// Removes the file of this process's environment, in place of a latchctl that is gone.
-    static func removeInherited() {
-        if let path = getenv(variable) { remove(String(cString: path)) }
-    }
-
-    /// Removes the file and its folder.
+    /// Removes any file, and the folder of a deadline file.
     static func remove(_ path: String) {
         unlink(path)
-        if let slash = path.lastIndex(of: "/") { rmdir(String(path[..<slash])) }
+        if path.hasSuffix(name) { rmdir(String(path.dropLast(name.count))) }
     }
 }

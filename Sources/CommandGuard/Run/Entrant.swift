@@ -4,30 +4,13 @@ import LatchConsole
 /// Takes part in the latch for one attempt of a ``RunSession``, and turns the states of the
 /// participant into inputs of ``RunCore``.
 struct Entrant: Sendable {
-    private let name: String
-    private let namespace: String
-    private let participant: String
-    private let value: String
-    private let rules: RunRules
-    private let explain: @Sendable (LatchError) -> String
-    private let cluster: LatchCluster
-    private let held: Held
-    private let tell: @Sendable (RunCore.Input) -> Void
+    let plan: RunSession.Plan
+    let rules: RunRules
     /// The earlier requests, if this one takes the place of their unused term.
-    private let replaced: OwnRequests?
-
-    init(
-        _ plan: RunSession.Plan, rules: RunRules, replacing replaced: OwnRequests? = nil,
-        cluster: LatchCluster, held: Held, tell: @escaping @Sendable (RunCore.Input) -> Void
-    ) {
-        (name, namespace, participant) = (plan.name, plan.namespace, plan.participant)
-        (value, explain) = (plan.value, plan.explain)
-        self.rules = rules
-        self.replaced = replaced
-        self.cluster = cluster
-        self.held = held
-        self.tell = tell
-    }
+    var replaced: OwnRequests?
+    let cluster: LatchCluster
+    let held: Held
+    let tell: @Sendable (RunCore.Input) -> Void
 
     /// Joins the latch, and reports every state until the participation ends.
     func takePart() async {
@@ -47,7 +30,7 @@ struct Entrant: Sendable {
         // A waiting group holds some latches without its command. It has no interval to use up.
         guard rules.mode.also.isEmpty else { return .success(.init(terms: [])) }
         do {
-            return .success(.init(try await cluster.history(name, namespace: namespace)))
+            return .success(.init(try await cluster.history(plan.name, namespace: plan.namespace)))
         } catch let error as LatchError where error.code == .notFound {
             return .success(.init(terms: []))
         } catch {
@@ -57,9 +40,9 @@ struct Entrant: Sendable {
 
     /// Reads whether a request would get the latch at once.
     func isFree() async -> Result<Bool, Refused> {
-        for name in [name] + rules.mode.also {
+        for name in [plan.name] + rules.mode.also {
             do {
-                let latch = try await cluster.latch(name, namespace: namespace)
+                let latch = try await cluster.latch(name, namespace: plan.namespace)
                 let fits =
                     rules.mode.isShared
                     ? latch.isShared : !latch.isShared && latch.slots == rules.slots
@@ -80,7 +63,7 @@ struct Entrant: Sendable {
         guard let error = error as? LatchError else {
             return error as? Refused ?? Refused(reason: "\(error)", isWorthRetrying: false)
         }
-        return Refused(reason: explain(error), isWorthRetrying: error.isWorthAnotherAttempt)
+        return Refused(reason: plan.explain(error), isWorthRetrying: error.isWorthAnotherAttempt)
     }
 
     private func join() async throws -> LatchHold {
@@ -88,9 +71,10 @@ struct Entrant: Sendable {
         do {
             if rules.mode.isExtra { try await cluster.require(level: 5, for: "--extra") }
             let hold = try await cluster.hold(
-                name, namespace: namespace, participant: participant, ttl: rules.budget.ttl,
+                plan.name, namespace: plan.namespace, participant: plan.participant,
+                ttl: rules.budget.ttl,
                 isOnlyIfFree: rules.isOnlyIfFree, slots: rules.slots,
-                minimumInterval: replaced == nil ? rules.minimumInterval : .zero, value: value,
+                minimumInterval: replaced == nil ? rules.minimumInterval : .zero, value: plan.value,
                 mode: rules.mode, isForOneGrant: true, onRequest: { isAsked = true })
             held.set(hold)
             return hold
@@ -136,7 +120,7 @@ struct Entrant: Sendable {
                 tell(.queued(position: position, holder: holder, latch: latch, pause: hold.pause))
             case .holding(let grant), .jeopardy(let grant):
                 if !hasHeld { try await confirmTakeover(by: hold) }
-                if !hasHeld, !value.isEmpty, !hold.publishesValue { publish(on: hold) }
+                if !hasHeld, !plan.value.isEmpty, !hold.publishesValue { publish(on: hold) }
                 // A grant that already drains starts no command.
                 if !hasHeld, let drain = grant.runningDrain { report(drain) }
                 hasHeld = true
@@ -173,9 +157,9 @@ struct Entrant: Sendable {
     private func publish(on hold: LatchHold) {
         Task {
             do {
-                try await hold.publish(value)
+                try await hold.publish(plan.value)
             } catch let error as LatchError where hold.grant != nil {
-                Console.mention("\(explain(error))\nThe value was not published.")
+                Console.mention("\(plan.explain(error))\nThe value was not published.")
             } catch {
                 // The command has ended first.
             }

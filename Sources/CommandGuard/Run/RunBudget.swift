@@ -85,6 +85,13 @@ package struct RunBudget: Hashable, Sendable {
             """
     }
 
+    /// Returns the time until latchctl's next look. A holder has no news before its next renewal.
+    func pause(left: Duration?) -> Duration {
+        let untilRenewal: Duration = (left ?? .zero) - life + schedule.period
+        return min(max(untilRenewal, .zero), .seconds(5))
+            + min(max(ttl / 40, .milliseconds(5)), .milliseconds(250))
+    }
+
     /// The times that the guard needs.
     var timing: GuardTiming {
         GuardTiming(killGrace: killGrace, margin: margin, jeopardyLead: life - untilJeopardy)

@@ -322,7 +322,7 @@ struct RunCore {
         case .told:
             wasTold = true
             return []
-        case .ending(.finished), .ending(.told), .ending(.orphaned): return []
+        case .ready, .ending(.finished), .ending(.told), .ending(.orphaned): return []
         case .exited(let how):
             end = how
             // A command that has outlived the time of such a drain keeps its own code. But it may

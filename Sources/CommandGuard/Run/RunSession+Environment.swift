@@ -16,10 +16,10 @@ extension RunGrant {
 extension RunSession.Plan {
     /// Returns the variables that the command gets. All are always set, because a `latchctl run`
     /// around this one may have set them too.
-    func variables(_ grant: RunGrant?, deadlineFile: String?) -> [String: String] {
-        let known: [String: String] = environment.merging(grant?.variables ?? [:]) { $1 }
+    func variables(_ grant: RunGrant, deadlineFile: String?) -> [String: String] {
         let slots = rules.mode.isShared ? LatchCluster.slotCounts.upperBound : rules.slots
-        return known.merging([
+        return grant.variables.merging([
+            DefaultEndpoints.variable: will.endpoints, DefaultEndpoints.tlsVariable: will.tls,
             "LATCHD_LATCH": name, "LATCHD_NAMESPACE": namespace, "LATCHD_PARTICIPANT": participant,
             "LATCHD_MODE": rules.mode.isShared ? "shared" : "exclusive",
             "LATCHD_SLOTS": String(slots), DeadlineFile.variable: deadlineFile ?? "",

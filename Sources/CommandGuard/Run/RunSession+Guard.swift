@@ -1,24 +1,44 @@
-extension RunSession.Plan {
-    var guardTiming: GuardTiming {
-        var timing: GuardTiming = rules.budget.timing
-        timing.maxTime = rules.maxTime
-        timing.sparesChildren = rules.sparesChildren
-        return timing
-    }
+import LatchClient
 
-    /// Returns a guard that waits for the grant: `old` if it still fits, and else a new one.
-    func readyGuard(
-        _ old: GuardLink?, ticket: String, sharesGroup: Bool, deadlineFile: String?
-    ) throws(RunFailure) -> GuardLink {
-        if let old, old.ticket == ticket, old.sharesGroup == sharesGroup, old.isListening {
-            return old
-        }
-        old?.end()
+extension RunSession.Plan {
+    /// Starts a guard that waits for the grant.
+    func makeGuard(sharesGroup: Bool, rehearses: Bool, deadlineFile: String?) throws(RunFailure)
+        -> GuardLink
+    {
+        var timing: GuardTiming = rules.budget.timing
+        (timing.maxTime, timing.sparesChildren) = (rules.maxTime, rules.sparesChildren)
+        // The environment must have room for the longest tokens.
+        var grant: RunGrant = RunGrant(fencingToken: .max, term: 1, deadline: .now)
+        grant.also = rules.mode.also.flatMap { [grant] _ in grant.parts }
         inherited.closeOthersOnExec()
         return try GuardLink(
-            timing: guardTiming, deadline: GuardProcess.Setup.noGrant, sharesGroup: sharesGroup,
-            jeopardyCommand: jeopardyCommand, command: command,
-            environment: variables(nil, deadlineFile: deadlineFile), signals: .inherited,
-            ticket: ticket)
+            GuardSetup(
+                timing: timing, sharesGroup: sharesGroup, signals: .inherited, rehearses: rehearses),
+            command: command, jeopardyCommand: jeopardyCommand,
+            environment: variables(grant, deadlineFile: deadlineFile))
+    }
+}
+
+extension GuardLink {
+    /// Waits for the guard's rehearsal, so that a machine that cannot run the command begins no
+    /// term. Returns the result that a real start would have instead of the command's, or nil.
+    static func obstacle(in reading: Reading) async -> RunEnd? {
+        let timer: Task<Void, any Error> = Task {
+            try await Task.sleep(for: .seconds(30))
+            // It may come after `ready`, and an attempt ignores this report.
+            reading.output.yield(.ending(.told))
+        }
+        defer { timer.cancel() }
+        var obstacle: RunEnd?
+        for await report in reading.reports {
+            switch report {
+            case .failed(let need, let number): obstacle = .failed(need.failure(errno: number))
+            case .notExecuted(let reason): obstacle = .notExecuted(reason)
+            case .ending: return .failed("the files of the command could not be read within 30 s")
+            case .ready, .gone: return obstacle
+            case .started, .blind, .jeopardy, .told, .late, .leftBehind, .exited: continue
+            }
+        }
+        return .failed(RunCore.earlyDeath)
     }
 }

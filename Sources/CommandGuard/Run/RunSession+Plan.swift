@@ -1,49 +1,30 @@
 package import LatchClient
 
 extension RunSession {
-    /// The command to run, and the participant to run it as.
-    package struct Plan {
+    /// The command to run, and the participant to run it as. Nobody changes the command's bytes.
+    package struct Plan: @unchecked Sendable {
         let name: String
-        let namespace: String
         let participant: String
-        let isNameUnique: Bool
-        let value: String
         let rules: RunRules
-        let timeout: Duration
-        let command: [UnsafeMutablePointer<CChar>]
-        let jeopardyCommand: [String]
-        let environment: [String: String]
-        let isQuiet: Bool
-        let inherited: Descriptors
-        let explain: @Sendable (LatchError) -> String
+        /// Names the cluster, also for the command.
+        let will: Will
+        package var namespace: String = LatchCluster.defaultNamespace
+        /// Whether latchctl has made up the name of the participant.
+        package var isNameUnique: Bool = true
+        /// The text to publish while the latch is held. Empty: none.
+        package var value: String = ""
+        /// The time limit for an answer of the cluster.
+        package var timeout: Duration = .seconds(5)
+        package var command: [UnsafeMutablePointer<CChar>] = []
+        package var jeopardyCommand: [String] = []
+        package var isQuiet: Bool = false
+        /// Returns an error of the cluster as text for the user.
+        package var explain: @Sendable (LatchError) -> String = { $0.description }
+        /// The command inherits these. So make the plan before the network library opens any.
+        let inherited: Descriptors = .current
 
-        /// - Parameters:
-        ///   - isNameUnique: Whether latchctl has made up the name of the participant.
-        ///   - value: The text to publish while the latch is held. Empty: none.
-        ///   - timeout: The time limit for an answer of the cluster.
-        ///   - environment: More variables for the command.
-        ///   - inherited: The descriptors that the command inherits from this process.
-        ///   - explain: Returns an error of the cluster as text for the user.
-        package init(
-            name: String, namespace: String, participant: String, isNameUnique: Bool, value: String,
-            rules: RunRules,
-            timeout: Duration, command: [UnsafeMutablePointer<CChar>], jeopardyCommand: [String],
-            environment: [String: String], isQuiet: Bool, inherited: Descriptors,
-            explain: @escaping @Sendable (LatchError) -> String
-        ) {
-            self.name = name
-            self.namespace = namespace
-            self.participant = participant
-            self.isNameUnique = isNameUnique
-            self.value = value
-            self.rules = rules
-            self.timeout = timeout
-            self.command = command
-            self.jeopardyCommand = jeopardyCommand
-            self.environment = environment
-            self.isQuiet = isQuiet
-            self.inherited = inherited
-            self.explain = explain
+        package init(name: String, participant: String, rules: RunRules, will: Will) {
+            (self.name, self.participant, self.rules, self.will) = (name, participant, rules, will)
         }
     }
 }

@@ -25,6 +25,7 @@ package final class RunSession {
     private let output: Inputs.Continuation
     /// Nil if no folder takes it.
     private var file: DeadlineFile?
+    private let held = Held()
     private var attempt = 0
     private var core: RunCore
     private var link: GuardLink?
@@ -150,7 +151,7 @@ package final class RunSession {
     // MARK: Before a request
 
     private var reader: Entrant {
-        Entrant(plan, rules: plan.rules, cluster: cluster, held: held) { _ in }
+        Entrant(plan: plan, rules: plan.rules, cluster: cluster, held: held) { _ in }
     }
 
     /// Returns the reason not to ask for the latch, or nil. A holder may still make the command, so
@@ -179,23 +180,21 @@ package final class RunSession {
         return nil
     }
 
+    /// A guard that finds no obstacle stays for the attempt.
     private func rehearse() async throws(Interruption) -> RunEnd? {
-        var grant = RunGrant(fencingToken: .max, term: 1, deadline: .now + Rehearsal.limit)
-        grant.also = plan.rules.mode.also.flatMap { [grant] _ in grant.parts }
-        let link: GuardLink
+        let reading: GuardLink.Reading
         do {
-            plan.inherited.closeOthersOnExec()
-            link = try GuardLink(
-                timing: Rehearsal.timing, deadline: grant.deadline, sharesGroup: false,
-                jeopardyCommand: [], command: plan.command,
-                environment: plan.variables(grant, deadlineFile: file?.path),
-                signals: .inherited, isRehearsal: true)
+            reading = try readyGuard(sharesGroup: Terminal() != nil, rehearses: true).reading
         } catch {
             return .failed(error.message)
         }
-        self.link = link
-        defer { self.link.take()?.end() }
-        return try await wait { [reports = link.reports] in await Rehearsal.obstacle(in: reports) }
+        cluster.connect()
+        var mayHang: Bool = true
+        defer { if mayHang { link.take()?.end(mayHang: true) } }
+        let obstacle: RunEnd? = try await wait { await GuardLink.obstacle(in: reading) }
+        if case .notExecuted? = obstacle { link.take()?.end() }
+        mayHang = obstacle != nil
+        return obstacle
     }
 
     // MARK: One attempt
@@ -209,7 +208,7 @@ package final class RunSession {
         if request == .takeover { plan.say("an earlier request has begun a term; asking again") }
         core = RunCore(rules: rules, waitUntil: course.waitUntil(at: .now))
         let entrant = Entrant(
-            plan, rules: rules, replacing: request == .takeover ? course.own : nil,
+            plan: plan, rules: rules, replaced: request == .takeover ? course.own : nil,
             cluster: cluster, held: held
         ) { [output, attempt] in output.yield(Event(attempt: attempt, input: $0)) }
         let joining = Task { await entrant.takePart() }
@@ -253,13 +252,10 @@ package final class RunSession {
         }
     }
 
-    private let held = Held()
-
     /// Sends ticks, and every new deadline. A late report of a renewal is harmless: the guard then
     /// only acts earlier than necessary.
     private func tick(attempt: Int) -> Task<Void, Never> {
-        let period = min(max(plan.rules.budget.ttl / 40, .milliseconds(5)), .milliseconds(250))
-        return Task { [output, held] in
+        Task { [output, held, budget = plan.rules.budget] in
             var (last, heard): (ContinuousClock.Instant?, ContinuousClock.Instant?)
             while !Task.isCancelled {
                 if let deadline = held.current?.deadline, deadline != heard {
@@ -274,7 +270,7 @@ package final class RunSession {
                 let lacksRight = held.current?.lacksRight ?? false
                 output.yield(Event(attempt: attempt, input: .lacksRight(lacksRight)))
                 output.yield(Event(attempt: attempt, input: .tick))
-                try? await Task.sleep(for: period)
+                try? await Task.sleep(for: budget.pause(left: last.map { $0 - .now }))
             }
         }
     }
@@ -283,12 +279,12 @@ package final class RunSession {
         for await event in inputs
         where event.attempt == attempt || event.attempt == Self.anyAttempt {
             link?.keepRunning()
-            if collectsOrphans(at: event) { continue }
-            // A waiter's guard reports its death, and saves time at the grant.
+            let input: RunCore.Input = collectsOrphans(at: event) ? .tick : event.input
+            // A waiter's guard reports its death.
             if case .queued = event.input, !core.wasGranted, !plan.rules.isOnlyIfFree {
-                link = try? readyGuard(sharesGroup: Terminal() != nil)
+                _ = try? readyGuard(sharesGroup: Terminal() != nil)
             }
-            var open = core.handle(event.input, at: .now)[...]
+            var open = core.handle(input, at: .now)[...]
             while let action = open.popFirst() {
                 if case .finish(let end) = action { return end }
                 // The command finds its file, unless waiting for that would cost it the grant.
@@ -315,15 +311,26 @@ package final class RunSession {
         return []
     }
 
-    private func readyGuard(sharesGroup: Bool) throws(RunFailure) -> GuardLink {
-        let old: GuardLink? = link.take()
-        let ticket: String? = plan.rules.holdsIfKilled ? nil : held.current?.ticket
-        return try plan.readyGuard(
-            old, ticket: ticket ?? "", sharesGroup: sharesGroup, deadlineFile: file?.path)
+    /// Returns a guard that waits for the grant, and knows the lease.
+    private func readyGuard(sharesGroup: Bool, rehearses: Bool = false) throws(RunFailure)
+        -> GuardLink
+    {
+        if link?.sharesGroup != sharesGroup || link?.isListening != true { link.take()?.end() }
+        let ready: GuardLink =
+            if let link { link } else {
+                try plan.makeGuard(
+                    sharesGroup: sharesGroup, rehearses: rehearses, deadlineFile: file?.path)
+            }
+        var will: Will = plan.will
+        will.file = file?.path ?? ""
+        if let ticket = held.current?.ticket, !plan.rules.holdsIfKilled { will.tickets = [ticket] }
+        ready.leave(will)
+        link = ready
+        return ready
     }
 
     private func start(_ grant: RunGrant) -> [RunCore.Input] {
-        let timing: GuardTiming = plan.guardTiming
+        let timing: GuardTiming = plan.rules.budget.timing
         // After a pause the next tick would kill the guard before it can say that it is late.
         guard BootTime.now < grant.deadline - timing.margin - timing.killGrace else {
             return [.report(.late), .report(.gone)]
@@ -334,9 +341,7 @@ package final class RunSession {
         do {
             let link: GuardLink = try readyGuard(sharesGroup: terminal != nil)
             link.begin(grant)
-            self.link = link
-            let number = attempt
-            Task { [output, reports = link.reports] in
+            Task { [output, number = attempt, reports = link.reading.reports] in
                 var isGone = false
                 for await report in reports {
                     if report == .gone { isGone = true }
@@ -351,8 +356,7 @@ package final class RunSession {
     }
 
     private func publish(_ grant: RunGrant) {
-        guard let file else { return }
-        file.write(plan.deadlineJSON(grant)) { [isQuiet = plan.isQuiet] in
+        file?.write(plan.deadlineJSON(grant)) { [isQuiet = plan.isQuiet] in
             if !isQuiet { Console.mention("latchctl: WARNING: \($0)") }
         }
     }

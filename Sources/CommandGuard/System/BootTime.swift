@@ -1,3 +1,4 @@
+import CLatchProcess
 import Foundation
 
 /// A moment on the clock that starts with the machine and also runs while the machine sleeps. All
@@ -18,6 +19,9 @@ struct BootTime: Hashable, Comparable, Sendable {
     static func - (later: BootTime, earlier: BootTime) -> Duration {
         .nanoseconds(later.nanoseconds &- earlier.nanoseconds)
     }
+
+    /// The moment in the unit of `/proc`.
+    var ticks: UInt64 { UInt64(nanoseconds / (1_000_000_000 / Int64(sysconf(Int32(_SC_CLK_TCK))))) }
 
     /// The current moment.
     static var now: BootTime {

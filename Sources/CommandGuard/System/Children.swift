@@ -23,8 +23,6 @@ enum Children {
     }
 
     /// Returns the living children, and collects the others. Leaves out `spared` in both.
-    ///
-    /// - Throws: ``Descendants/Unreadable``.
     static func living(
         but spared: Int32, _ collected: (Int32) -> Void = { _ in }
     ) throws(Descendants.Unreadable) -> [Int32] {
@@ -39,8 +37,6 @@ enum Children {
     /// Kills all children except `spared`. Their own children then become children of this process,
     /// so the caller reaches all descendants if it calls again after each end. This is faster than
     /// reading all of `/proc`.
-    ///
-    /// - Throws: ``Descendants/Unreadable``.
     static func kill(
         but spared: Int32, _ collected: (Int32) -> Void = { _ in }
     ) throws(Descendants.Unreadable) {
@@ -57,8 +53,6 @@ enum Children {
     }
 
     /// Kills the descendants that one search finds.
-    ///
-    /// - Throws: ``Descendants/Unreadable``.
     static func killDescendants(
         _ collected: (Int32) -> Void = { _ in }
     ) throws(Descendants.Unreadable) {
@@ -67,17 +61,39 @@ enum Children {
         try kill(but: 0, collected)
     }
 
+    /// Whether a short walk finds only processes of this group. It may miss some.
+    static func areAll(in group: Int32) -> Bool {
+        var rest: [Int32] = [getpid()]
+        for count in 0..<32 {
+            // A kernel without lists of children does not even show the command.
+            guard let pid: Int32 = rest.popLast() else { return count > 1 }
+            guard let children: [Int32] = try? listed(of: pid),
+                children.allSatisfy({ getpgid($0) == group })
+            else { return false }
+            rest += children
+        }
+        return false
+    }
+
+    /// Returns the processes below the guards of killed `run`s, which have sent them SIGTERM.
+    static func belowGuards() -> [Int32] {
+        ((try? all()) ?? []).filter { ["latchctl-guard", "lease-keeper"].contains(name(of: $0)) }
+            .flatMap { (try? Descendants(of: $0))?.entries.map(\.pid) ?? [] }
+    }
+
+    private static func name(of pid: Int32) -> String {
+        let bytes: [UInt8] = (try? Descendants.contents(of: "/proc/\(pid)/comm")) ?? []
+        return printable(String(decoding: bytes.dropLast(), as: UTF8.self))
+    }
+
     /// Names the first few of these processes and their descendants. It reads no command line,
     /// which may block or have a password.
     static func names(from roots: [Int32]) -> String {
         var rest: ArraySlice<Int32> = roots[...]
         var found: [String] = []
         while found.count < 8, let pid: Int32 = rest.popFirst() {
-            let bytes: [UInt8] = (try? Descendants.contents(of: "/proc/\(pid)/comm")) ?? []
-            let name: String = printable(String(decoding: bytes.dropLast(), as: UTF8.self))
-            found.append("\(name) (\(pid))")
-            let pids: [Int32] = (try? ofThread(at: "/proc/\(pid)/task/\(pid)")) ?? []
-            rest.append(contentsOf: pids)
+            found.append("\(name(of: pid)) (\(pid))")
+            rest += (try? listed(of: pid)) ?? []
         }
         return found.joined(separator: ", ") + (rest.isEmpty ? "" : " and more")
     }
@@ -96,7 +112,8 @@ enum Children {
         }
         var pids: [Int32] = []
         for thread in threads {
-            pids += try ofThread(at: "/proc/\(parent)/task/\(thread)") ?? []
+            pids += try (Descendants.contents(of: "/proc/\(parent)/task/\(thread)/children") ?? [])
+                .split(separator: 32).compactMap { Int32(String(decoding: $0, as: UTF8.self)) }
         }
         return pids
     }
@@ -104,21 +121,8 @@ enum Children {
     /// Returns all children, also those that have ended and are not collected. A child may be
     /// missing if another one ends during the call.
     private static func all() throws(Descendants.Unreadable) -> [Int32] {
-        var pids: [Int32] = []
-        for thread in try Descendants.numbers(in: "/proc/self/task") {
-            guard let found: [Int32] = try ofThread(at: "/proc/self/task/\(thread)") else {
-                let own = getpid()
-                return try Descendants(of: own).entries.filter { $0.parent == own }.map(\.pid)
-            }
-            pids += found
-        }
-        return pids
-    }
-
-    /// Returns the children of one thread. Nil if it has ended, or if the kernel lacks the file.
-    private static func ofThread(at path: String) throws(Descendants.Unreadable) -> [Int32]? {
-        guard let text = try Descendants.contents(of: "\(path)/children") else { return nil }
-        return text.split(separator: UInt8(ascii: " "))
-            .compactMap { Int32(String(decoding: $0, as: UTF8.self)) }
+        let own: Int32 = getpid()
+        if access("/proc/thread-self/children", R_OK) == 0 { return try listed(of: own) }
+        return try Descendants(of: own).entries.filter { $0.parent == own }.map(\.pid)
     }
 }

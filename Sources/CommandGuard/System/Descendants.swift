@@ -15,14 +15,13 @@ struct Descendants {
         /// process from a later one with the same pid.
         let startTime: UInt64
         let isAlive: Bool
+        /// Whether the kernel has added the page faults of a collected child to it.
+        var hasCollected: Bool = false
 
         /// The pid and start time. They never change, unlike the parent and the group.
         var identity: Identity { Identity(pid: pid, startTime: startTime) }
 
-        func existed(at moment: BootTime) -> Bool {
-            let tick: Int64 = 1_000_000_000 / Int64(sysconf(Int32(_SC_CLK_TCK)))
-            return Int64(clamping: startTime) <= moment.nanoseconds / tick
-        }
+        func existed(at moment: BootTime) -> Bool { startTime <= moment.ticks }
     }
 
     struct Identity: Hashable {
@@ -80,27 +79,22 @@ struct Descendants {
             if new.isEmpty { return }
             for entry in new {
                 if let end, BootTime.now >= end { return }
-                signal(entry, numbers)
+                guard let process: Int32 = descriptor(of: entry) else { continue }
+                for number in numbers { _ = latchd_signal_process(process, number) }
+                close(process)
             }
         }
     }
 
-    /// Signals the process only if it is still the one that was found.
-    private static func signal(_ found: Entry, _ numbers: [Int32]) {
+    /// Returns a pidfd of the process that was found, and never of a later one with its pid.
+    static func descriptor(of found: Entry) -> Int32? {
         let descriptor = latchd_open_process(found.pid)
-        guard descriptor >= 0 else { return }
-        defer { close(descriptor) }
-        // The descriptor belongs to the process that has the pid now. If that is the one that was
-        // found, the signal cannot reach any other process.
-        guard let now = try? entry(of: found.pid), now.identity == found.identity else { return }
-        for number in numbers { _ = latchd_signal_process(descriptor, number) }
-    }
-
-    /// Checks that `/proc` can be read, at the cost of one entry.
-    ///
-    /// - Throws: ``Unreadable``.
-    static func probe() throws(Unreadable) {
-        guard try entry(of: getpid()) != nil else { throw Unreadable(errno: errno) }
+        guard descriptor >= 0 else { return nil }
+        if let now = try? entry(of: found.pid), now.isAlive, now.identity == found.identity {
+            return descriptor
+        }
+        close(descriptor)
+        return nil
     }
 
     private static func processes(until end: BootTime?) throws(Unreadable) -> [Entry] {
@@ -117,8 +111,6 @@ struct Descendants {
     }
 
     /// Returns the names in a folder of `/proc` that are positive numbers.
-    ///
-    /// - Throws: ``Unreadable``.
     static func numbers(in path: String) throws(Unreadable) -> [Int32] {
         guard let folder = opendir(path) else { throw Unreadable(errno: errno) }
         defer { closedir(folder) }
@@ -152,8 +144,6 @@ struct Descendants {
 
     /// Returns the content of a file of `/proc`. Nil if there is no such file, because the process
     /// is gone or hidden from this user.
-    ///
-    /// - Throws: ``Unreadable``.
     static func contents(of path: String) throws(Unreadable) -> [UInt8]? {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else {
@@ -186,6 +176,7 @@ struct Descendants {
         // This is the state of the first thread. Other threads may run after its end.
         let isAlive = ![UInt8(ascii: "Z"), UInt8(ascii: "X")].contains(state) || threads > 1
         return Entry(
-            pid: pid, parent: parent, group: group, startTime: startTime, isAlive: isAlive)
+            pid: pid, parent: parent, group: group, startTime: startTime, isAlive: isAlive,
+            hasCollected: !fields[8].elementsEqual("0".utf8))
     }
 }

@@ -56,6 +56,11 @@ enum Program {
         return found.first { $0.errno == EACCES } ?? found.first { !$0.cause.isEmpty } ?? found.last
     }
 
+    /// Returns the error of an `execvp` that has failed, with its cause if the files show it.
+    static func explain(_ errno: Int32, of name: UnsafePointer<CChar>) -> Obstacle {
+        obstacle(to: bytes(name)).flatMap { $0.errno == errno ? $0 : nil } ?? Obstacle(errno: errno)
+    }
+
     private static func judge(_ file: Bytes, _ path: Bytes, _ depth: Int) -> Obstacle? {
         guard depth < deepest else { return Obstacle(errno: ELOOP) }
         if let obstacle = permission(of: file) { return obstacle }

@@ -3,9 +3,9 @@ import Dispatch
 import Foundation
 import Synchronization
 
-/// The signals that `latchctl run` gets.
+/// The signals that latchctl gets.
 package enum RunSignals {
-    /// latchctl passes these on to its command.
+    /// `latchctl run` passes these on to its command.
     static let passed = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH]
 
     /// The handler's end of a pipe.
@@ -22,42 +22,57 @@ package enum RunSignals {
     /// Gives `output` each SIGCHLD, and those of ``passed`` that are not ignored. Ignores
     /// SIGPIPE, so that latchctl continues when the reader of standard error is gone.
     static func listen(_ output: @escaping @Sendable (Int32) -> Void) throws(RunFailure) {
+        hasTerminal.store(Terminal() != nil, ordering: .relaxed)
+        signal(SIGPIPE, SIG_IGN)
+        let heard: [Int32] = (passed + [SIGCONT]).filter { !isIgnored($0) } + [SIGCHLD]
+        let source: Int32 = try open(for: heard)
+        Thread.detachNewThread {
+            unblock(heard)
+            while let (number, _) = next(from: source) { if number != SIGCONT { output(number) } }
+        }
+    }
+
+    /// Returns a pipe that gets these signals from now on.
+    static func open(for numbers: [Int32]) throws(RunFailure) -> Int32 {
         let ends: (read: Int32, write: Int32) = try GuardLink.pipe()
         _ = fcntl(ends.write, F_SETFL, O_NONBLOCK)
         // The handler must not be the first to use a variable, because that takes a lock.
         pipe.store(ends.write, ordering: .relaxed)
         shared.store(0, ordering: .relaxed)
-        hasTerminal.store(Terminal() != nil, ordering: .relaxed)
         continued.store(0, ordering: .relaxed)
-        signal(SIGPIPE, SIG_IGN)
         var action: sigaction = sigaction()
         action.sa_flags = SA_SIGINFO | SA_RESTART
+        sigfillset(&action.sa_mask)
         action.__sigaction_handler.sa_sigaction = { number, info, _ in
             RunSignals.note(number, from: latchd_signal_sender(info))
         }
-        let heard: [Int32] = (passed + [SIGCONT]).filter { !isIgnored($0) } + [SIGCHLD]
-        for number in heard { sigaction(number, &action, nil) }
-        Thread.detachNewThread {
-            // All other threads may block them.
-            var set: sigset_t = SignalState.set(heard.map(SignalState.bit).reduce(0, |))
-            pthread_sigmask(SIG_UNBLOCK, &set, nil)
-            var number: Int32 = 0
-            while read(ends.read, &number, 4) == 4 { output(number) }
-        }
+        for number in numbers { sigaction(number, &action, nil) }
+        return ends.read
+    }
+
+    /// Lets this thread take the signals, because all others may block them.
+    static func unblock(_ numbers: [Int32]) {
+        var set: sigset_t = SignalState.set(numbers.map(SignalState.bit).reduce(0, |))
+        pthread_sigmask(SIG_UNBLOCK, &set, nil)
+    }
+
+    static func next(from source: Int32) -> (number: Int32, sender: Int32)? {
+        var message: (Int32, Int32) = (0, 0)
+        return read(source, &message, 8) == 8 ? message : nil
     }
 
     /// Runs in the handler. A parent that has sent the signal itself expects an exit code.
     private static func note(_ number: Int32, from sender: Int32) {
-        if number == SIGCONT {
-            continued.add(1, ordering: .relaxed)
-            return
-        }
+        // A fault of this process would repeat without end.
+        let isFault: Bool = number >= SIGILL && number <= SIGFPE || number == SIGSEGV
+        if isFault, sender < 0 { latchd_die_by(number) }
+        if number == SIGCONT { continued.add(1, ordering: .relaxed) }
         if sender < 0 || number == SIGINT && sender != getppid() {
             shared.bitwiseOr(SignalState.bit(number), ordering: .relaxed)
         }
         let before: Int32 = errno
-        var message: Int32 = number
-        _ = write(pipe.load(ordering: .relaxed), &message, 4)
+        var message: (Int32, Int32) = (number, sender)
+        _ = write(pipe.load(ordering: .relaxed), &message, 8)
         errno = before
     }
 

@@ -2,7 +2,7 @@ import CLatchProcess
 import Foundation
 
 /// The signals that a process ignores and blocks at its start. Bit 0 is signal 1.
-package struct SignalState: Sendable {
+package struct SignalState: Sendable, BitwiseCopyable {
     var ignored: UInt64 = 0
     var blocked: UInt64 = 0
 

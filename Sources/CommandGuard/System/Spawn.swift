@@ -69,23 +69,16 @@ struct Spawn {
 
 /// Returns a C string. The caller frees it, or keeps it until the process ends.
 package func cString(_ text: String) -> UnsafeMutablePointer<CChar> {
-    let bytes = text.utf8CString
-    let copy = UnsafeMutablePointer<CChar>.allocate(capacity: bytes.count)
-    bytes.withUnsafeBufferPointer { source in
-        guard let base = source.baseAddress else { return }
-        copy.initialize(from: base, count: bytes.count)
-    }
-    return copy
+    copied(Array(text.utf8))
 }
 
 /// The arguments of this process as C strings, which stay until the process ends.
-package var rawArguments: [UnsafeMutablePointer<CChar>] {
-    OwnArguments.bytes.map { bytes in
-        let copy = UnsafeMutablePointer<CChar>.allocate(capacity: bytes.count + 1)
-        copy.initialize(
-            from: bytes.map { CChar(truncatingIfNeeded: $0) } + [0], count: bytes.count + 1)
-        return copy
-    }
+package var rawArguments: [UnsafeMutablePointer<CChar>] { OwnArguments.bytes.map(copied) }
+
+private func copied(_ bytes: [UInt8]) -> UnsafeMutablePointer<CChar> {
+    let copy = UnsafeMutablePointer<CChar>.allocate(capacity: bytes.count + 1)
+    copy.initialize(from: bytes.map { CChar(truncatingIfNeeded: $0) } + [0], count: bytes.count + 1)
+    return copy
 }
 
 /// The path of this program. It works even after the file was replaced.

@@ -1,20 +1,31 @@
+import Foundation
 import LatchClient
 import LatchConsole
 import Synchronization
 
-/// The calls of `latchctl guard`. They run beside its loop.
+/// Reports crashes to the cluster, beside the thread that finds them.
 final class CrashReports: Sendable {
     private let cluster: LatchCluster
+    private let isVerbose: Bool
     private let isWarm: Atomic<Bool> = Atomic(false)
     private let running: Atomic<Int> = Atomic(0)
 
-    init(cluster: LatchCluster) { self.cluster = cluster }
+    init(cluster: LatchCluster, isVerbose: Bool = false) {
+        (self.cluster, self.isVerbose) = (cluster, isVerbose)
+    }
 
     /// The number of reports that are under way.
     var count: Int { running.load(ordering: .acquiring) }
 
     /// Keeps a connection open from now on, so that a report needs no handshake.
-    func keepWarm() {
+    func expect(_ ticket: String, of pid: Int32) {
+        if isVerbose {
+            Task.detached { [cluster] in
+                guard let isSeen = try? await cluster.seesLease(ofTicket: ticket) else { return }
+                let doubt: String = ", but it is over, or has another cluster or certificate name"
+                Notes.say("watching a lease of process \(pid)" + (isSeen ? "" : doubt))
+            }
+        }
         guard !isWarm.exchange(true, ordering: .relaxed) else { return }
         Task.detached { [cluster] in
             var hasWarned: Bool = false
@@ -35,22 +46,25 @@ final class CrashReports: Sendable {
         }
     }
 
-    func report(_ ticket: String, of pid: Int32) {
+    /// Waits for the reports before this process exits. The limit outlasts an election.
+    func finish() {
+        let end: BootTime = .now + .seconds(5)
+        while count > 0, .now < end { usleep(2_000) }
+        if count > 0 { Notes.say("a lease is left to its TTL: the cluster did not answer") }
+    }
+
+    func report(_ ticket: String) {
         running.add(1, ordering: .relaxed)
         Task.detached { [self] in
             defer { running.subtract(1, ordering: .releasing) }
-            let passing: [LatchError.Code] = [
-                .unreachable, .noLeader, .overloaded, .outcomeUnknown,
-            ]
             let end: BootTime = BootTime.now + .seconds(300)
             while true {
                 do {
-                    try await cluster.reportCrash(ticket: ticket)
-                    return
-                } catch let error as LatchError where passing.contains(error.code) && .now < end {
+                    return try await cluster.reportCrash(ticket: ticket)
+                } catch let error as LatchError where error.isWorthAnotherAttempt && .now < end {
                     try? await Task.sleep(for: .milliseconds(250))
                 } catch {
-                    Notes.say("a lease of process \(pid) is left to its TTL: \(error)")
+                    Notes.say("a lease is left to its TTL: \(error)")
                     return
                 }
             }

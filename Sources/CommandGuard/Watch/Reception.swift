@@ -5,7 +5,7 @@ import Foundation
 final class Reception {
     /// A line whose sender may speak for the process that it names.
     enum Notice {
-        case granted(String, to: Descendants.Entry, below: [Descendants.Entry], isLate: Bool)
+        case granted(String, to: Descendants.Entry, below: [Descendants.Entry])
         case ended(String, of: Int32)
     }
 
@@ -120,7 +120,7 @@ final class Reception {
         }
         if isEnd { return take(.ended(words[1], of: pid)) }
         let ancestors: [Descendants.Entry] = Array(caller.lineage[(place + 1)...])
-        return take(.granted(words[1], to: caller.lineage[place], below: ancestors, isLate: isLate))
+        return take(.granted(words[1], to: caller.lineage[place], below: ancestors))
     }
 
     private func answer(_ caller: Caller, refusal: String?) {

@@ -26,6 +26,19 @@ extension LatchCluster {
         }
     }
 
+    /// Whether the lease lives. That of a certificate with another name seems to be over.
+    package func seesLease(ofTicket ticket: String) async throws -> Bool {
+        let message: Latchd_V1_WatchLeaseRequest = .with {
+            $0.leaseID = UInt64(ticket.prefix { $0 != "." }, radix: 36) ?? 0
+        }
+        return try await calls.perform(calls.plan) { attempt in
+            try await attempt.latches.watchLease(message, options: attempt.options) {
+                for try await news in $0.messages { return news.state != .lost }
+                throw RPCError.endOfStream
+            }
+        }
+    }
+
     private func report(
         _ message: Latchd_V1_RevokeLeaseRequest, in attempt: Calls.Attempt
     ) async throws {

@@ -42,7 +42,7 @@ extension Calls {
     }
 
     /// Asks the user's endpoints, and the learned ones if none of those answers.
-    private func askAll(races: Bool) async -> KnownCluster.Failures {
+    fileprivate func askAll(races: Bool) async -> KnownCluster.Failures {
         let listed = endpoints
         var round = await ask(listed, races: races)
         let learned = round.answers.isEmpty ? order().filter { !listed.contains($0) } : []
@@ -157,6 +157,11 @@ extension Calls {
 }
 
 extension LatchCluster {
+    /// Begins the round that the first call would wait for.
+    package func connect() {
+        _ = calls.cluster.settle(isBeforeCall: true) { [calls] in await calls.askAll(races: true) }
+    }
+
     /// The nodes of other clusters with the same name that the endpoints have reported. Nil if
     /// there are none.
     package var rivalry: LatchError? {

@@ -16,11 +16,12 @@ def tell(line):
         return guard.recv(200).decode()
 
 
-def fork(is_daemon):
+def fork(is_daemon, keeps_session):
     if child := os.fork():
         return is_daemon and os.waitpid(child, 0)
     if is_daemon:
-        os.setsid()
+        if not keeps_session:
+            os.setsid()
         if os.fork():
             os._exit(0)
     return serve()

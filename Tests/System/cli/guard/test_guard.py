@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import PATIENCE, free_ports, until
+from harness import PATIENCE, calm_nodes, free_ports, until
 
 from ..stage import Stage
 from ..terminal.terminal import Terminal, facts
@@ -18,6 +18,8 @@ from ..terminal.terminal import Terminal, facts
 PYTHON = os.path.realpath(sys.executable)
 PUPPET = f"{PYTHON} -S {Path(__file__).resolve().with_name('puppet.py')}"
 NAMESPACE = "unshare --map-root-user --pid --fork"
+MIXED = "latchctl guard --kill-mode mixed --"
+in_both_modes = pytest.mark.parametrize("guard", ["latchctl guard --", MIXED], ids=["none", "mixed"])
 needs_namespaces = pytest.mark.usefixtures("pid_namespaces")
 
 
@@ -33,8 +35,8 @@ class Puppet:
         self.link.sendall(code.encode() + b"\n")
         return json.loads(self.link.recv(4096))
 
-    def fork(self, is_daemon=False):
-        self.do(f"fork({is_daemon})")
+    def fork(self, is_daemon=False, keeps_session=False):
+        self.do(f"fork({is_daemon}, {keeps_session})")
         return Puppet(self.stage)
 
     def tell(self, line):
@@ -105,15 +107,17 @@ def pid_namespaces():
         pytest.skip("no pid namespaces")
 
 
-def test_the_report_comes_before_the_exit(stage):
-    program = stage.guarded().hold().kill()
+@in_both_modes
+def test_the_report_comes_before_the_exit(stage, guard):
+    program = stage.guarded(guard).hold().kill()
     assert stage.guard.wait(PATIENCE) == -signal.SIGKILL
     stage.await_crash(program)
     assert not os.path.exists(stage.path)
 
 
-def test_siblings_and_older_daemons_are_no_doubt(stage):
-    master = stage.guarded().hold()
+@in_both_modes
+def test_siblings_and_older_daemons_are_no_doubt(stage, guard):
+    master = stage.guarded(guard).hold()
     master.fork(is_daemon=True)
     first, second = master.fork(), master.fork().hold()
     first.hold()
@@ -125,15 +129,16 @@ def test_siblings_and_older_daemons_are_no_doubt(stage):
     assert not stage.has_crashed(second) and not stage.has_crashed(master)
 
 
-def test_each_descendant_is_a_doubt_until_it_ends(stage, subtests):
-    master = stage.guarded()
+@in_both_modes
+def test_each_descendant_is_a_doubt_until_it_ends(stage, guard, subtests):
+    master = stage.guarded(guard)
     for adopter in "guard", "master":
         if adopter == "master":
             assert master.do("adopt()") == 0
-        for kind in "early", "early daemon", "late", "late daemon", "late holder", "late unmarked":
+        for kind in "early", "early daemon", "early daemon in the session", "late", "late daemon", "late holder", "late unmarked":
             with subtests.test(adopter=adopter, kind=kind):
                 holder = master.fork()
-                child = (holder.hold() if "late" in kind else holder).fork("daemon" in kind)
+                child = (holder.hold() if "late" in kind else holder).fork("daemon" in kind, "session" in kind)
                 if "early" in kind:
                     holder.hold()
                 if "holder" in kind:
@@ -145,17 +150,41 @@ def test_each_descendant_is_a_doubt_until_it_ends(stage, subtests):
 
 def test_without_a_mark_a_younger_sibling_is_a_doubt(stage):
     master = stage.guarded()
+    holder, sibling = master.fork().hold(), master.fork()
+    sibling.do("lose_mark()")
+    stage.check_doubt(holder, sibling)
+
+
+@pytest.mark.parametrize("guard", ["latchctl guard --", f"{MIXED} sh -c '\"$@\"; exit' sh"], ids=["alone", "below a script"])
+def test_a_worker_that_has_run_a_helper_keeps_its_takeover(stage, guard):
+    master = stage.guarded(guard)
     holder = master.fork()
-    holder.do("lose_mark()")
-    stage.check_doubt(holder.hold(), master.fork())
+    holder.do("os.system('true')")
+    born = int(Path(f"/proc/{holder.pid}/stat").read_text().split()[21])
+    until("a later mark", PATIENCE, lambda: max(master.do("resource.getrlimit(10)")[0], 0) % 2**36 > born)
+    master.fork()
+    stage.await_crash(holder.hold().kill())
+
+
+@in_both_modes
+def test_an_orphan_of_the_guard_is_a_doubt_although_its_parent_has_left_no_trace(stage, guard):
+    holder = stage.guarded(guard).fork()
+    holder.do("signal.signal(signal.SIGCHLD, signal.SIG_IGN)")
+    parent = holder.fork()
+    orphan = parent.fork()
+    parent.kill()
+    holder.do("signal.signal(signal.SIGCHLD, signal.SIG_DFL)")
+    stage.check_doubt(holder.hold(), orphan)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_root_with_the_rights_of_a_container_marks_workers_of_another_user(stage):
     master = stage.guarded("setpriv --bounding-set -sys_resource,-sys_ptrace latchctl guard --")
-    worker, _ = master.fork(), master.fork()
-    worker.do("os.setgid(65534), os.setuid(65534)")
-    stage.await_crash(worker.hold().kill())
+    os.chmod(stage.folder, 0o755)
+    os.chmod(stage.folder / "test", 0o666)
+    master.do("os.setgid(65534), os.setuid(65534)")
+    worker, _ = master.fork().hold(), master.fork()
+    stage.await_crash(worker.kill())
 
 
 def test_a_deleted_socket_comes_back(stage):
@@ -166,15 +195,16 @@ def test_a_deleted_socket_comes_back(stage):
     stage.await_crash(program.hold().kill())
 
 
-def test_a_lock_of_the_caller_stays(stage):
+@in_both_modes
+def test_a_lock_of_the_caller_stays(stage, guard):
     lock = f"{PYTHON} -c 'import os, sys; os.lockf(7, os.F_TLOCK, 0); os.execvp(sys.argv[1], sys.argv[1:])'"
-    stage.guarded(f"7> lock {lock} latchctl guard --").hold()
+    stage.guarded(f"7> lock {lock} {guard}").hold()
     stage.type(f"7> lock {lock} true", 1, "BlockingIOError")
 
 
-def killed_run(stage, before, name, flags=""):
+def killed_run(stage, guard, name, flags=""):
     """Kills a `latchctl run`, and waits for the end of all its processes."""
-    command = stage.guarded(f"{before} latchctl guard -- latchctl run --ttl 1h --kill-grace 10ms {flags} {name} --")
+    command = stage.guarded(f"{guard} latchctl run --ttl 1h --kill-grace 10ms {flags} {name} --")
     command.latch, inner = {"namespace": "default", "name": name}, facts(command.pid)[2]
     with open(os.pidfd_open(inner)) as process:
         os.kill(facts(inner)[2], signal.SIGKILL)
@@ -184,12 +214,14 @@ def killed_run(stage, before, name, flags=""):
 
 
 @needs_namespaces
-def test_process_1_reports_a_killed_run(stage):
-    stage.await_crash(killed_run(stage, f"{NAMESPACE} --mount-proc", "contained"))
+@in_both_modes
+def test_process_1_reports_a_killed_run(stage, guard):
+    stage.await_crash(killed_run(stage, f"{NAMESPACE} --mount-proc {guard}", stage.folder.name))
 
 
-def test_neither_guard_reports_a_run_that_holds_if_killed(stage):
-    assert not stage.has_crashed(killed_run(stage, "", "remote", "--hold-if-killed"))
+@in_both_modes
+def test_neither_guard_reports_a_run_that_holds_if_killed(stage, guard):
+    assert not stage.has_crashed(killed_run(stage, guard, stage.folder.name, "--hold-if-killed"))
 
 
 def test_only_the_end_of_a_registered_owner_counts(stage):
@@ -229,6 +261,62 @@ def test_a_killed_guard_ends_nothing(stage):
     assert not stage.has_crashed(program)
 
 
+@pytest.mark.parametrize("victim", ["program", "parent", "guard", "group"])
+def test_an_owned_program_ends_as_a_whole_before_its_report(stage, victim):
+    line = f"env LATCHCTL_ENDPOINTS=127.0.0.1:{free_ports(1)[0]} latchctl guard --endpoints {stage.nodes.endpoints}"
+    program = stage.guarded(f"{line} --kill-mode mixed --").hold()
+    daemon = program.fork(is_daemon=True).hold()
+    pids = {"program": program.pid, "parent": facts(program.pid)[2], "guard": stage.guard.pid, "group": -stage.guard.pid}
+    os.kill(pids[victim], signal.SIGKILL)
+    stage.await_crash(program)
+    assert len(select.select([program.link, daemon.link], [], [], 0)[0]) == 2, "a process has outlived the report"
+    stage.await_crash(daemon)
+    assert stage.guard.wait(PATIENCE) == -signal.SIGKILL
+    assert not os.path.exists(stage.path)
+
+
+def test_a_run_that_holds_if_killed_does_not_release_when_its_owner_is_killed(stage):
+    command = stage.guarded(f"{MIXED} latchctl run --ttl 1h --hold-if-killed kept --")
+    command.do("len(signal.pthread_sigmask(signal.SIG_SETMASK, []))")
+    with open(os.pidfd_open(facts(facts(command.pid)[2])[2])) as run:
+        stage.guard.kill()
+        assert select.select([run], [], [], PATIENCE)[0]
+    stage.type("latchctl run --if-free kept -- true", 123)
+
+
+def test_the_command_of_a_killed_run_gets_one_sigterm_from_its_two_guards(stage):
+    command = stage.guarded(f"{MIXED} latchctl run --ttl 1h once --")
+    parent = facts(command.pid)[2]
+    os.kill(facts(parent)[2], signal.SIGKILL)
+    assert command.do("next_signal()") == [signal.SIGTERM, parent]
+    command.link.sendall(b"signal.sigwait([signal.SIGTERM])\n")
+    assert command.link.recv(10) == b""
+
+
+@in_both_modes
+def test_the_reader_notices_when_the_program_closes_a_pipe(stage, guard):
+    program = stage.guarded(f"7>&1 {guard}")
+    program.do("os.close(1), os.close(7)")
+    assert select.select([stage.guard.stdout], [], [], PATIENCE)[0] and stage.guard.stdout.read() == ""
+
+
+def test_a_stop_for_the_group_reaches_only_an_owned_program_and_once(stage):
+    program = stage.guarded(MIXED)
+    child = program.fork()
+    for _ in range(20):
+        for number in signal.SIGTERM, signal.SIGWINCH:
+            os.killpg(stage.guard.pid, number)
+            assert program.do("next_signal()") == [number, facts(program.pid)[2]]
+    assert child.do("list(signal.sigpending())") == []
+
+
+def test_verbose_shows_each_lease_and_a_certificate_with_another_name(stage):
+    nodes = stage.use(calm_nodes(stage.programs, count=1))
+    for tls, rest in (nodes.tls, "\n"), (f"{nodes.folder}/admin", ", but it is over, or has another cluster or certificate"):
+        command = stage.guarded(f"latchctl guard --verbose --tls {tls} -- latchctl run --tls {nodes.tls} --shared seen --")
+        stage.await_words(f"watching a lease of process {facts(facts(command.pid)[2])[2]}{rest}")
+
+
 def test_an_outage_is_told_and_keeps_the_status(stage):
     program = stage.guarded(f"latchctl guard --timeout 100ms --endpoints 127.0.0.1:{free_ports(1)[0]} --").hold()
     stage.await_words("cannot be reached")
@@ -237,15 +325,17 @@ def test_an_outage_is_told_and_keeps_the_status(stage):
     stage.await_words("left to its TTL")
 
 
-def test_all_signals_pass(stage):
-    program = stage.guarded("nohup latchctl guard --").hold()
+@in_both_modes
+def test_all_signals_pass(stage, guard):
+    program = stage.guarded(f"nohup {guard}").hold()
     # NIO ignores SIGPIPE once it has a socket.
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD, signal.SIGPIPE}:
         stage.guard.send_signal(number)
-        assert program.do("next_signal()") == [number, stage.guard.pid]
+        assert program.do("next_signal()") == [number, facts(program.pid)[2]]
 
 
-def test_the_program_starts_as_without_a_guard(stage):
+@in_both_modes
+def test_the_program_starts_as_without_a_guard(stage, guard):
     for line in (
         # Column 16 has signal 33, which glibc keeps for its threads. make leaves it ignored.
         ("env --ignore-signal=HUP,PIPE,CHLD --block-signal=TERM,USR1 {} grep -E 'Sig(Ign|Blk)' /proc/self/status"
@@ -253,29 +343,30 @@ def test_the_program_starts_as_without_a_guard(stage):
         "{} ls /proc/self/fd 7< /dev/null <&-", r"{} printf '%s,' $'\xff' '' -- --help | od -c",
         "LISTEN_PID=$$ WATCHDOG_PID=1 exec {} sh -c 'echo $((LISTEN_PID - $$)) $WATCHDOG_PID; exit 200'",
     ):
-        assert stage.result(line.format("latchctl guard --")) == stage.result(line.format(""))
+        assert stage.result(line.format(guard)) == stage.result(line.format(""))
 
 
-def test_mistakes_are_named(stage):
-    stage.type("latchctl guard -- ./missing", 127, "cannot run ./missing")
-    stage.type("latchctl guard -- /", 126, "Permission denied")
+@in_both_modes
+def test_mistakes_are_named(stage, guard):
+    stage.type(f"{guard} ./missing", 127, "cannot run ./missing")
+    stage.type(f"{guard} /", 126, "Permission denied")
     stage.type("latchctl guard", 64, "Name the program")
     stage.type("latchctl guard --tls missing -- true", 125, "--tls missing")
     stage.type("LATCHCTL_ENDPOINTS=a:b latchctl guard -- true", 125, "LATCHCTL_ENDPOINTS")
 
 
-def test_the_keys_of_a_terminal_arrive_once(stage):
+@in_both_modes
+def test_the_keys_of_a_terminal_arrive_once(stage, guard):
     terminal = Terminal(stage.folder, stage.nodes.environment(), {})
     stage.stack.callback(terminal.close)
     terminal.await_prompt()
-    terminal.press(f"latchctl guard -- {PUPPET} ../test\n")
+    terminal.press(f"{guard} {PUPPET} ../test\n")
     program = Puppet(stage)
-    guard = facts(program.pid)[2]
     for _ in range(20):
         terminal.press("\x03")
         assert program.do("next_signal()") == [signal.SIGINT, 0]
-        os.kill(guard, signal.SIGUSR1)
-        assert program.do("next_signal()") == [signal.SIGUSR1, guard]
+        os.kill(os.getpgid(program.pid), signal.SIGUSR1)
+        assert program.do("next_signal()") == [signal.SIGUSR1, facts(program.pid)[2]]
     program.do("len(signal.pthread_sigmask(signal.SIG_SETMASK, []))")
     terminal.press("\x1a")
     terminal.await_prompt()
@@ -287,8 +378,9 @@ def test_the_keys_of_a_terminal_arrive_once(stage):
 
 
 @needs_namespaces
-def test_process_1_collects_orphans_and_ends_the_rest(stage):
-    master = stage.guarded(f"{NAMESPACE} --mount-proc latchctl guard --").hold()
+@in_both_modes
+def test_process_1_collects_orphans_and_ends_the_rest(stage, guard):
+    master = stage.guarded(f"{NAMESPACE} --mount-proc {guard}").hold()
     worker, orphan = master.fork().hold(), master.fork(is_daemon=True).kill()
     until("the end of the zombie", PATIENCE, lambda: not os.path.exists(f"/proc/{orphan.pid}"))
     master.kill()
