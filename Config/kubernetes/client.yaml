@@ -28,7 +28,9 @@ spec:
   containers:
     - name: report
       image: debian:bookworm-slim
-      command: [/tools/latchctl, run, report, --no-preempt, --, sh, -c, 'echo "working with token $LATCHD_FENCING_TOKEN"']
+      # The guard passes the latch on if `run` is killed.
+      command: [/tools/latchctl, guard, --kill-mode, mixed, --,
+        /tools/latchctl, run, report, --no-preempt, --, sh, -c, 'echo "working with token $LATCHD_FENCING_TOKEN"']
       env:
         - {name: LATCHCTL_TLS, value: /tls}
         - name: LATCHCTL_ENDPOINTS

@@ -201,7 +201,7 @@ await look || fail "the latch cannot be read"
 await has_leases "$new_leader" 2 || fail "node $new_leader counts ${leases:-no} leases, not two"
 tell "The guard of alice has ended her job and then her lease, so $leases leases are left."
 tell "${bold}$holder works with token $token, $took ms after the kill, although the TTL is $ttl.${plain}"
-tell "A program with a library gets the same from: latchctl guard -- PROGRAM"
+tell "A program with a library gets the same from: latchctl guard --kill-mode mixed -- PROGRAM"
 tell "Only the TTL frees the latch if the holder's whole machine dies."
 tell "A late request of alice presents $first_token, and a fenced store refuses it: $first_token < $token."
 
