@@ -57,6 +57,9 @@ enum Main {
             } else {
                 try command.run()
             }
+        } catch let code as ExitCode {
+            // The parser would first compose the whole help.
+            exit(code.rawValue)
         } catch {
             // The parser repeats wrong arguments, and would print their control characters.
             let code = Latchctl.exitCode(for: error)
