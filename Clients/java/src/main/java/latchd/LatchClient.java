@@ -253,7 +253,8 @@ public final class LatchClient implements Closeable {
      * a failure even if it ends well.
      *
      * <p>A hook waits for a thread outside blocks and listeners at most for the client's timeout plus 10 s. So it does
-     * for a listener after {@link System#exit}. The latch is then not released, because the work runs until the halt.
+     * for a listener after {@link System#exit}. A thread that has asked for its leadership more than once gets 40 s
+     * more. The latch is then not released, because the work runs until the halt.
      */
     public void closeAndWait() {
         close(Clock.NEVER);

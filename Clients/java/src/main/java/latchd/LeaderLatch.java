@@ -162,7 +162,9 @@ public final class LeaderLatch implements Closeable {
                 return Optional.empty();
             }
             if (!workers.enclosesCaller()) {
-                workers.told.add(Thread.currentThread());
+                if (!workers.told.add(Thread.currentThread())) {
+                    workers.retold.add(Thread.currentThread());
+                }
                 hasFailed = true; // Nobody sees how this work ends.
                 if (hasWaited) {
                     workers.awaited.add(Thread.currentThread());
@@ -384,6 +386,7 @@ public final class LeaderLatch implements Closeable {
         synchronized (monitor) {
             workers.told.clear();
             workers.awaited.clear();
+            workers.retold.clear();
             grant = null;
         }
     }

@@ -9,6 +9,8 @@ final class Place {
     private static final LatchException RELEASED = new LatchException(Kind.LOST, "released", "the grant was released");
     /** What a shutdown hook gives work that may never end, beyond the client's timeout. */
     private static final long HOOK_PATIENCE = 10_000;
+    /** What it adds for the last step of a loop. */
+    private static final long LAST_STEP = 40_000;
 
     final Lease lease;
     final long id;
@@ -70,7 +72,8 @@ final class Place {
 
     /** The hook then returns without a release, so the latch is renewed until the JVM halts. */
     private boolean holdsUpJvm() {
-        return Clock.now() >= hookEndsAt && Threads.isJvmEnding() && workers.mayNeverEnd();
+        return Clock.now() >= hookEndsAt && Threads.isJvmEnding() && workers.mayNeverEnd()
+            && (Clock.now() >= hookEndsAt + LAST_STEP || !Workers.mayWork(workers.retold));
     }
 
     /** Says once why a close has not freed the latch. */

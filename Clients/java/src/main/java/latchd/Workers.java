@@ -20,6 +20,8 @@ final class Workers {
     final Set<Thread> told = ConcurrentHashMap.newKeySet();
     /** Those of them that have waited for it. They surely work, unlike a health check. */
     final Set<Thread> awaited = ConcurrentHashMap.newKeySet();
+    /** Those of them that were told more than once, as in a loop. */
+    final Set<Thread> retold = ConcurrentHashMap.newKeySet();
 
     boolean enclosesCaller() {
         return blocks.contains(Thread.currentThread()) || listeners.contains(Thread.currentThread());
@@ -27,6 +29,7 @@ final class Workers {
 
     boolean forget(Thread thread) {
         awaited.remove(thread);
+        retold.remove(thread);
         return told.remove(thread);
     }
 

@@ -115,6 +115,31 @@ class HostTest extends Fixture {
     }
 
     @Test
+    void aShutdownHookWaitsLongerForALoopThanForAParkedThread() throws Exception {
+        runToItsEnd(LoopingLeader.class, 143);
+        assertEquals(List.of(), rival.get(name + "-loop").participants());
+    }
+
+    static final class LoopingLeader {
+        public static void main(String[] arguments) throws Exception {
+            LatchClient client = at(arguments[0]).timeout(Duration.ofSeconds(5)).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::closeAndWait));
+            LeaderLatch parked = new LeaderLatch(client, arguments[1], LONG);
+            LeaderLatch busy = new LeaderLatch(client, arguments[1] + "-loop", LONG);
+            parked.start();
+            busy.start();
+            Place place = parked.await().place;
+            busy.await();
+            while (busy.hasLeadership()) {
+                new ProcessBuilder("sh", "-c", "kill " + ProcessHandle.current().pid()).start();
+                until(() -> !place.isLeaving());
+                // A hook that gave up on this loop too would have ended by then.
+                pass(Clock.now() + 1500);
+            }
+        }
+    }
+
+    @Test
     void aShutdownHookWaitsForABlockAfterMainHasReturned() throws Exception {
         runToItsEnd(ReturningMain.class, 0);
         assertEquals(List.of(), rival.get(name).participants());
