@@ -6,6 +6,7 @@ import functools
 import inspect
 import sys
 import threading
+import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from types import AsyncGeneratorType, CoroutineType, FrameType
 from typing import Any, NoReturn, ParamSpec, Self, TypeVar, cast
@@ -42,6 +43,9 @@ class Grant(BaseGrant):
         self._knows_drain = self._is_out_of_time = False
         #: The threads and greenlets that have seen the drain. Only `check` can stop the others.
         self._warned: set[object] = set()
+        #: Those that have called `check` before the first has seen it, and the time when it did.
+        self._workers: weakref.WeakSet[object] = weakref.WeakSet()
+        self._warned_at = 0.0
 
     @property
     def valid(self) -> bool:
@@ -51,6 +55,7 @@ class Grant(BaseGrant):
         `check` passes for the time of the drain, so that the work can save its state.
         """
         if self._one.must_step_down:
+            self._warned_at = self._warned_at or now()
             self._knows_drain = True
         if not (is_valid := super().valid) and self._knows_drain:
             self._warned.add(thread())
@@ -60,10 +65,14 @@ class Grant(BaseGrant):
         """Raises `GrantLost` if the latch is not held, or if an election has used up the time of its drain.
 
         When `valid` or `lost` has told one thread of the drain, it also raises in each thread that has not seen that.
+        A thread that only then begins to call it, as for a checkpoint, has half of the drain's remaining time.
         """
-        one = self._one
+        one, me = self._one, thread()
+        if not self._knows_drain:
+            self._workers.add(me)
+        may_save = me in self._warned or (me not in self._workers and now() < (self._warned_at + one.drain_end) / 2)
         self._is_out_of_time |= one.is_drain_over or now() >= one.drain_end
-        if self._is_out_of_time or thread() not in self._warned or super()._fault():
+        if self._is_out_of_time or not may_save or super()._fault():
             super().check()
 
     def _fault(self) -> LatchError | None:

@@ -252,15 +252,28 @@ class Steps(Case):
             grant = next(election)
             self.drain(pool)
             self.assertTrue(grant.draining.wait(PATIENCE))
-            pool.submit(grant.check).result()
+            workers = [self.enterContext(ThreadPoolExecutor(1)) for _ in range(3)]
+            for worker in workers:
+                worker.submit(grant.check).result()
             self.assertTrue(grant.lost.is_set())
             for look in (grant.lost.is_set, grant.draining.is_set, lambda: not grant.valid):
-                with ThreadPoolExecutor(1) as worker:
+                with workers.pop() as worker:
                     for _ in range(2):
                         self.assertRaisesRegex(latchd.GrantLost, "steps down", worker.submit(grant.check).result)
                     self.assertTrue(worker.submit(look).result())
                     worker.submit(grant.check).result()
             grant.check()
+
+    def test_a_thread_for_a_checkpoint_has_half_of_the_drain(self):
+        with ThreadPoolExecutor() as pool, self.client.elect(self.name, participant="a") as election:
+            grant, saver = next(election), self.enterContext(ThreadPoolExecutor(1))
+            self.drain(pool)
+            self.assertTrue(grant.lost.wait(PATIENCE))
+            for _ in range(2):
+                saver.submit(grant.check).result()
+            with mock.patch("latchd._threads.now", return_value=latchd._runtime.now() + 301):
+                self.assertRaisesRegex(latchd.GrantLost, "steps down", saver.submit(grant.check).result)
+                grant.check()
 
     @mock.patch("latchd._core.LONG_WAIT", 0)
     @mock.patch("latchd._threads.LONG_WAIT", 0)
