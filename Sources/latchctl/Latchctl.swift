@@ -65,7 +65,7 @@ extension Latchctl {
         return verbs.isEmpty ? arguments : verbs + Array(options) + Array(rest)
     }
 
-    /// Parses a correct line with its verb alone, because the parser inspects all verbs that it has.
+    /// Parses a correct line with its verb alone, because the parser inspects all its verbs.
     static func parseQuickly(_ words: [String]) -> (any ParsableCommand)? {
         guard let verb = configuration.subcommands.first(where: { name(of: $0) == words.first }),
             verb.configuration.subcommands.isEmpty,

@@ -56,8 +56,7 @@ private struct Kernel {
         tick += 1
         for pid in line.dropLast() { mark(pid) }
         return Family(
-            of: entry(holder), below: line.map(entry), own: 1, at: tick,
-            broods: line.map { parent in pids.filter { all[$0]?.parent == parent } },
+            of: entry(holder), below: line.map(entry), beside: table.entries,
             hasForked: all[holder]?.hasForked != false)
     }
 

@@ -11,10 +11,10 @@ extension RunSession.Plan {
         var grant: RunGrant = RunGrant(fencingToken: .max, term: 1, deadline: .now)
         grant.also = rules.mode.also.flatMap { [grant] _ in grant.parts }
         inherited.closeOthersOnExec()
+        var setup: GuardSetup = GuardSetup(timing: timing, signals: .inherited)
+        (setup.sharesGroup, setup.rehearses) = (sharesGroup, rehearses)
         return try GuardLink(
-            GuardSetup(
-                timing: timing, sharesGroup: sharesGroup, signals: .inherited, rehearses: rehearses),
-            command: command, jeopardyCommand: jeopardyCommand,
+            setup, command: command, jeopardyCommand: jeopardyCommand,
             environment: variables(grant, deadlineFile: deadlineFile))
     }
 }

@@ -4,20 +4,15 @@ struct Family {
     let holder: Descendants.Entry
     /// The processes above the holder, from its parent up to the guard.
     let ancestors: [Descendants.Entry]
-    /// The pids that other processes had at `since`, when the holder had never had a child.
-    private var strangers: Set<Int32> = []
-    private let since: UInt64
+    private let strangers: Set<Descendants.Identity>
 
-    /// - Parameters:
-    ///   - own: So many of the last ancestors belong to latchctl.
-    ///   - broods: The children of each ancestor at `tick`.
-    ///   - hasForked: Whether the holder has ever had a child, read after `broods`.
+    /// - Parameter hasForked: Whether the holder has ever had a child, read after `others`.
     init(
-        of holder: Descendants.Entry, below ancestors: [Descendants.Entry], own: Int,
-        at tick: UInt64, broods: [[Int32]], hasForked: Bool
+        of holder: Descendants.Entry, below ancestors: [Descendants.Entry],
+        beside others: [Descendants.Entry], hasForked: Bool
     ) {
-        (self.holder, self.ancestors, since) = (holder, ancestors, tick)
-        if !hasForked { strangers = Set(broods.dropLast(own).joined()) }
+        (self.holder, self.ancestors) = (holder, ancestors)
+        strangers = hasForked ? [] : Set(others.map(\.identity))
     }
 
     /// Returns the living processes that may be orphans of the holder.
@@ -27,7 +22,7 @@ struct Family {
         return table.entries.filter { one in
             guard one.isAlive, living.contains(one.parent), !living.contains(one.pid), !isOlder(one)
             else { return false }
-            if strangers.contains(one.pid), one.startTime <= since { return false }
+            if strangers.contains(one.identity) { return false }
             guard let mark: ProcessTable.Mark = table.marks[one.pid] else { return true }
             return !(living.contains(mark.pid) && mark.tick > holder.startTime)
         }.map(\.pid)

@@ -39,21 +39,24 @@ struct ProcessTable {
         return nil
     }
 
-    /// Marks the ancestors of a new holder, and looks at its past.
+    /// Marks the ancestors of a new holder, and looks at its past. The last `own` are of latchctl.
     static func family(of holder: Descendants.Entry, below ancestors: [Descendants.Entry], own: Int)
         -> Family
     {
         // Only a mark from a later tick counts.
         if holder.startTime >= BootTime.now.ticks { usleep(10_000) }
         for ancestor in ancestors.dropLast(own) { setMark(of: ancestor.pid) }
-        let broods: [[Int32]] = (try? broods(of: ancestors)) ?? []
-        let tick: UInt64 = BootTime.now.ticks
+        let others: [Descendants.Entry] = ((try? broods(of: ancestors)) ?? []).dropLast(own)
+            .joined()
+            .compactMap { try? Descendants.entry(of: $0) }.filter {
+                $0.startTime >= holder.startTime
+            }
         let isAlone: Bool =
             (try? Children.listed(of: holder.pid)) == []
             && !SignalState.isIgnored(SIGCHLD, by: holder.pid)
         let now: Descendants.Entry? = try? Descendants.entry(of: holder.pid)
         return Family(
-            of: holder, below: ancestors, own: own, at: tick, broods: broods,
+            of: holder, below: ancestors, beside: others,
             hasForked: !isAlone || now?.isAlive != true || now?.hasCollected != false)
     }
 

@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import signal
 import socket
 import subprocess
 import tempfile
@@ -72,6 +73,20 @@ SLOW = """if True:
         respond("200 OK", [])
         return []
 """
+QUEUED = """if True:
+    import celery.signals, latchd, os, threading
+    queue = celery.Celery(broker="memory://")
+
+    def hold():
+        with latchd.Client().lock(os.environ["LATCH"], ttl=3600, participant=str(os.getpid())):
+            os.mkdir(f"holder-{os.getpid()}")
+            threading.Event().wait()
+
+    @celery.signals.worker_process_init.connect
+    def begin(**_):
+        threading.Thread(target=hold, daemon=True).start()
+        return print
+"""
 
 
 @pytest.fixture
@@ -105,6 +120,7 @@ class Host(Case):
         host = subprocess.Popen([self.interpreter, *words], cwd=self.folder, env=self.environment,
                                 stdout=self.enterContext(log.open("w")), stderr=subprocess.STDOUT)
         self.addCleanup(end)
+        return host
 
     def serves(self, *words):
         """`@` is the address."""
@@ -167,6 +183,26 @@ class Servers(Host):
     @pytest.mark.long
     def test_celery_with_gevent(self):
         self.celery("gevent")
+
+
+@pytest.mark.long
+class UnderGuard(Host):
+    def takes_over(self, *words):
+        """Each worker queues for the latch at its start. No lease expires."""
+        (self.folder / "app.py").write_text(QUEUED)
+        guard = self.start("-c", "import os, sys; os.execv(sys.argv[1], sys.argv[1:])", f"{self.nodes.programs}/latchctl",
+                           "guard", "--kill-mode=mixed", "--", self.interpreter, "-m", *words)
+        for kills in range(5):
+            until("a holder and two waiters", PATIENCE, lambda kills=kills: len(list(self.folder.glob("holder-*"))) > kills
+                  and len(self.nodes.participants(self.name)) == 3)
+            os.kill(int(self.nodes.participants(self.name)[0]) if kills < 4 else guard.pid, signal.SIGKILL)
+        until("an empty queue", PATIENCE, lambda: not self.nodes.participants(self.name))
+
+    def test_gunicorn(self):
+        self.takes_over("gunicorn", "--no-control-socket", "--workers=3", "--bind=unix:socket", "app:begin()")
+
+    def test_celery(self):
+        self.takes_over("celery", "--app=app", "worker", "--concurrency=3", "--without-mingle", "--without-gossip")
 
 
 @pytest.mark.long
