@@ -74,6 +74,8 @@ class Grants(Case):
         self.assertRegex(self.logged("has no timeout"), r"test_contract.py:\d+ has waited")
 
     def test_a_blocked_log_delays_no_renewal_no_release_and_no_loss(self):
+        # The first call of a process makes the loop, and asyncio logs that in the caller's own thread.
+        self.client.get(self.name)
         handler, end = logging.Handler(), threading.Event()
         handler.emit = lambda _: end.wait()
         # The libraries beneath the package log too.
