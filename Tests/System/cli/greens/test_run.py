@@ -2,6 +2,7 @@
 import contextlib
 import os
 import signal
+import stat
 from pathlib import Path
 
 from harness import PATIENCE, calm_nodes, expect, until
@@ -30,16 +31,17 @@ def working(stage, name, options="", first=":", status=0):
 
 def finish(stage, name, process, guard):
     """The guard stays until the release. latchctl closes their pipe when it has read the last report."""
-    number = int(Path(f"/proc/{guard}/cmdline").read_text().split("\0")[3])
-    pipe = os.readlink(f"/proc/{guard}/fd/{number}")
+    pipes = {os.readlink(path) for path in Path(f"/proc/{guard}/fd").iterdir()
+             if int(path.name) > 2 and path.is_fifo() and path.lstat().st_mode & stat.S_IWUSR}
 
     def is_open():
         for path in Path(f"/proc/{process.pid}/fd").iterdir():
             with contextlib.suppress(FileNotFoundError):
-                if os.readlink(path) == pipe:
+                if os.readlink(path) in pipes:
                     return True
         return False
 
+    expect("latchctl reads a pipe that the guard writes", is_open())
     expect("latchctl reads the guard's reports", is_open())
     (stage.folder / f"{name}.end").touch()
     until("the last report of the guard", PATIENCE, lambda: not is_open())
