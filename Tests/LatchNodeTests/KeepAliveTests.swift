@@ -76,6 +76,27 @@ struct KeepAliveTests {
         #expect(isAlive(sink))
     }
 
+    @Test("thirty holders share entries, and a client that renews in turn waits as after a burst")
+    func thinCrowd() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        let sessions = (0..<30).map { _ in stage.open(timeout: 10_000) }
+        let before = stage.node.raft.log.lastIndex.rawValue
+        var sinks: [ResultSink] = []
+        for step in 0..<9_000 {
+            if step % 100 == 0 { sinks.append(renew(sessions[step / 100 % 30], stage)) }
+            stage.loop.advanceTime(by: .milliseconds(1))
+        }
+        stage.wait { sinks.allSatisfy(isAlive) }
+        #expect(stage.node.raft.log.lastIndex.rawValue - before <= 30)
+        for step in 0..<60 {
+            let (sink, sent) = (renew(sessions[step % 30], stage), stage.loop.now)
+            while sink.isWaiting { stage.loop.advanceTime(by: .milliseconds(1)) }
+            #expect(isAlive(sink))
+            #expect(stage.loop.now - sent <= .milliseconds(step < 30 ? 333 : 62))
+        }
+    }
+
     @Test("keep-alives of long sessions share an entry, and each is answered within half a second")
     func shared() throws {
         let stage = try NodeStage()

@@ -123,7 +123,7 @@ extension LatchNode {
         guard let due = requests.calls.renewals.due, due <= now || requests.calls.renewals.isFull
         else { return }
         let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
-        for batch in requests.calls.renewals.takeAll() {
+        for batch in requests.calls.renewals.takeAll(at: now) {
             admit(CommandEnvelope(.renew(batch.renewals)), batch, deadline)
         }
     }

@@ -23,6 +23,10 @@ struct RenewalBuffer {
     /// The moment at which the crowd is over, unless another session is renewed before.
     private var endOfCrowd: Instant = Instant(milliseconds: 0)
     private var lastSession: SessionID?
+    /// About the sum of the last eight pauses between keep-alives, in milliseconds.
+    private var pauses: UInt64 = 0
+    /// The last keep-alive or entry. A client that waits for each answer makes no pause.
+    private var quietSince: Instant = Instant(milliseconds: 0)
 
     /// The moment to propose the entry; nil if there is no keep-alive. Keep-alives wait only while
     /// others keep coming.
@@ -41,13 +45,15 @@ struct RenewalBuffer {
     /// Notes a keep-alive. Returns whether it is in a crowd: many sessions were renewed in this
     /// second or the last, and another one a moment ago.
     ///
-    /// That moment is the time between two of `few` keep-alives a second. So the pauses of a crowd
-    /// cause only a few more entries.
+    /// That moment is eight of the usual pauses, from 62 to 500 ms. So a thin crowd shares its
+    /// entries too, and a burst is soon over.
     mutating func noteArrival(of session: SessionID, at now: Instant) -> Bool {
         let isAlone: Bool = now >= endOfCrowd
         if session != lastSession {
-            endOfCrowd = now.advanced(byMilliseconds: 1_000 / UInt64(max(few, 1)))
+            endOfCrowd = now.advanced(byMilliseconds: max(pauses, 62))
+            pauses = min(pauses * 7 / 8 + now.milliseconds(since: quietSince), 500)
         }
+        quietSince = now
         lastSession = session
         if now >= recentUntil {
             wasCrowded = recent.count > few && now.milliseconds(since: recentUntil) < 1_000
@@ -80,7 +86,8 @@ struct RenewalBuffer {
     typealias Batch = (renewals: [Renewal], sinks: [[any ReplySink]])
 
     /// Removes and returns everything, in batches that each fit into one entry.
-    mutating func takeAll() -> [Batch] {
+    mutating func takeAll(at now: Instant) -> [Batch] {
+        quietSince = now
         var batches: [Batch] = []
         var batch: Batch = ([], [])
         var bytes = 0
