@@ -154,8 +154,9 @@ def _wrap(loop: Any) -> None:
         else:
             step = executor.submit(func, *args)
             wait = asyncio.wrap_future(step, loop=loop)
+        name = _describe(func)
         for block in blocks:
-            block.add(step, wait, _describe(func))
+            block.add(step, wait, name)
         return wait
 
     loop.run_in_executor = run_in_executor
