@@ -41,7 +41,6 @@ def finish(stage, name, process, guard):
                     return True
         return False
 
-    expect("latchctl reads a pipe that the guard writes", is_open())
     expect("latchctl reads the guard's reports", is_open())
     (stage.folder / f"{name}.end").touch()
     until("the last report of the guard", PATIENCE, lambda: not is_open())
