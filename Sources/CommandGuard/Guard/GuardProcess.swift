@@ -30,6 +30,7 @@ package final class GuardProcess {
     private var isBlind = false
     /// The next moment to search `/proc` for descendants to kill that are not children.
     private var nextScan = BootTime(nanoseconds: 0)
+    private static let name: String = "latchctl-guard"
     private static let scanningPeriod: Duration = .milliseconds(50)
     private var isFinished = false
 
@@ -39,7 +40,7 @@ package final class GuardProcess {
             Console.complain("latchctl: \(mode) is for latchctl run alone")
             exit(RunExit.failure)
         }
-        _ = latchd_set_name("latchctl-guard")
+        _ = latchd_set_name(name)
         do {
             try GuardProcess(setup, words: Array(all[3...])).run()
             // The keeper has the vigil then.
@@ -317,7 +318,10 @@ package final class GuardProcess {
         if isOneGroup { return }
         let group: Int32 = getpgrp()
         let told: BootTime? = core.isEndingLeftovers ? groupTerminatedAt : nil
-        let spared: [Int32] = core.isEndingLeftovers ? Children.belowGuards() : []
+        // The guard of a killed `run` has already sent SIGTERM to its processes.
+        let spared: [Int32] =
+            core.isEndingLeftovers
+            ? Children.below([Self.name, Keeper.name], until: core.latestKill) : []
         look { [command, core] () throws(Descendants.Unreadable) in
             // The search of `/proc` may take too long, so it has a limit.
             try Descendants.signal(numbers, until: core.latestKill, onceIn: group) {

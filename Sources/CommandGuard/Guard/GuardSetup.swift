@@ -11,7 +11,7 @@ struct GuardSetup: BitwiseCopyable {
     var signals: SignalState = SignalState()
     /// Whether the guard first checks the command. See ``GuardLink/obstacle(in:)``.
     var rehearses: Bool = false
-    /// The process whose sockets and watchdog the command gets from systemd.
+    /// The process whose sockets and watchdog the command gets. The command dies with it.
     var standsInFor: Int32?
     /// So many words before the command are those of the command for jeopardy.
     var jeopardyWords: Int = 0

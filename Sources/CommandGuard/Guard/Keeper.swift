@@ -7,6 +7,8 @@ import Foundation
 /// It has its own session. In the caller's session it would count as a shell that can continue the
 /// job, and the kernel would stop jobs that no shell continues.
 enum Keeper {
+    static let name: String = "lease-keeper"
+
     /// Divides this process, which must have one thread and block all signals. Returns only in the
     /// child, which is the guard.
     ///
@@ -18,7 +20,7 @@ enum Keeper {
         guard latchd_pipe(&ends) == 0 else { throw .failed(.keeper, errno: errno) }
         let child: Int32 = latchd_fork()
         guard child >= 0 else { throw .failed(.keeper, errno: errno) }
-        rename(to: child == 0 ? "lease-guard" : "lease-keeper")
+        rename(to: child == 0 ? "lease-guard" : name)
         close(ends[child == 0 ? 1 : 0])
         if child > 0 { keep(child, setup, signals: signals, pipe: ends[1]) }
         var ready: UInt8 = 0

@@ -75,10 +75,10 @@ enum Children {
         return false
     }
 
-    /// Returns the processes below the guards of killed `run`s, which have sent them SIGTERM.
-    static func belowGuards() -> [Int32] {
-        ((try? all()) ?? []).filter { ["latchctl-guard", "lease-keeper"].contains(name(of: $0)) }
-            .flatMap { (try? Descendants(of: $0))?.entries.map(\.pid) ?? [] }
+    /// Returns the descendants of the children with these names. The search stops at `end`.
+    static func below(_ names: [String], until end: BootTime?) -> [Int32] {
+        ((try? all()) ?? []).filter { names.contains(name(of: $0)) }
+            .flatMap { (try? Descendants(of: $0, until: end))?.entries.map(\.pid) ?? [] }
     }
 
     private static func name(of pid: Int32) -> String {
