@@ -252,7 +252,7 @@ package final class LatchNode: @unchecked Sendable {
             next = min(next, now.advanced(byMilliseconds: StatusPublication.interval))
         }
         schedule.wake(at: next, on: loop, now: now) { [self] in turnUnlessResting() }
-        if requests.calls.renewals.due != nil { inbox.collectRenewals() }
+        if requests.calls.renewals.isBusy { inbox.collectRenewals() }
         let awaitsDisk =
             raft.role != .leader || !peers.envelopesAfterPersist.isEmpty
             || askRaft { $0.awaitsOwnDisk }

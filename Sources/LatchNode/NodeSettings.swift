@@ -98,7 +98,7 @@ package struct Thresholds: Sendable {
     /// have open, so that a client with many sessions on one connection goes on.
     package var renewalsPerEntry: Int = 512
     /// The number of sessions a second that may each have their own entries.
-    package var fewRenewals: Int = 3
+    package var fewRenewals: Int = 16
     /// The number of acquisitions up to which each renewal of a lease looks at their rights.
     package var smallLease: Int = 64
     /// The number of a lease's acquisitions, or of watches, whose rights are checked at once.

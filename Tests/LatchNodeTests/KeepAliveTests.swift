@@ -8,8 +8,10 @@ import Testing
 
 @Suite("Keep-alives on their way to the log")
 struct KeepAliveTests {
-    private func renew(_ session: SessionID, _ stage: NodeStage) -> ResultSink {
+    private func renew(_ session: SessionID, _ stage: NodeStage, again: Bool = false) -> ResultSink
+    {
         let sink = ResultSink(loop: stage.loop)
+        sink.isRepeated = again
         let renewal = Renewal(
             primitive: .demo, session: session, acknowledgedRequestID: 0, streams: [])
         stage.node.submit(.renew(renewal, sink))
@@ -35,7 +37,7 @@ struct KeepAliveTests {
         let sessions = (0..<3).map { _ in stage.open() }
         for _ in 0..<2 {
             for step in 0..<200 {
-                let sink = renew(sessions[step % 3], stage)
+                let sink = renew(sessions[step % 3], stage, again: step % 2 == 0)
                 stage.loop.run()
                 #expect(isAlive(sink))
                 stage.loop.advanceTime(by: .milliseconds(7))
@@ -56,7 +58,7 @@ struct KeepAliveTests {
             crowd(stage)
             for _ in 0..<3 {
                 stage.loop.advanceTime(by: .milliseconds(100))
-                let sink = renew(session, stage)
+                let sink = renew(session, stage, again: true)
                 stage.loop.run()
                 #expect(isAlive(sink))
             }
@@ -76,25 +78,34 @@ struct KeepAliveTests {
         #expect(isAlive(sink))
     }
 
-    @Test("thirty holders share entries, and a client that renews in turn waits as after a burst")
-    func thinCrowd() throws {
+    @Test(
+        "thirty holders share entries, and a client that renews its sessions in turn keeps up",
+        arguments: [(0, false), (4, false), (60, false), (25, true), (60, true)])
+    func thinCrowd(count: Int, hasStreamForEach: Bool) throws {
         let stage = try NodeStage()
         stage.node.startOnLoop()
-        let sessions = (0..<30).map { _ in stage.open(timeout: 10_000) }
+        let holders = (0..<30).map { _ in stage.open(timeout: 10_000) }
+        let own = (0..<count).map { _ in stage.open(timeout: 10_000) }
         let before = stage.node.raft.log.lastIndex.rawValue
-        var sinks: [ResultSink] = []
-        for step in 0..<9_000 {
-            if step % 100 == 0 { sinks.append(renew(sessions[step / 100 % 30], stage)) }
-            stage.loop.advanceTime(by: .milliseconds(1))
+        var (sinks, turns): ([ResultSink], [ResultSink]) = ([], [])
+        var (next, waited) = (0, 0)
+        for now in stride(from: 0, to: 30_000, by: 10) {
+            if now % 100 == 0 { sinks.append(renew(holders[now / 100 % 30], stage, again: true)) }
+            if turns.last?.isWaiting == true {
+                (next, waited) = (next + 10, waited + 10)
+            } else if count > 0, now >= next {
+                let again = hasStreamForEach && turns.count >= count
+                turns.append(renew(own[turns.count % count], stage, again: again))
+                // An answer travels for 50 ms, and a rest follows each round.
+                next = now + (turns.count % count == 0 ? 1_000 : 50)
+            }
+            stage.loop.advanceTime(by: .milliseconds(10))
         }
-        stage.wait { sinks.allSatisfy(isAlive) }
-        #expect(stage.node.raft.log.lastIndex.rawValue - before <= 30)
-        for step in 0..<60 {
-            let (sink, sent) = (renew(sessions[step % 30], stage), stage.loop.now)
-            while sink.isWaiting { stage.loop.advanceTime(by: .milliseconds(1)) }
-            #expect(isAlive(sink))
-            #expect(stage.loop.now - sent <= .milliseconds(step < 30 ? 333 : 62))
-        }
+        stage.loop.advanceTime(by: .milliseconds(333))
+        #expect((sinks + turns).allSatisfy(isAlive))
+        #expect(turns.count >= (count < 60 ? 5 : 3) * count)
+        if count == 4 { #expect(waited == 0) }
+        if count == 0 { #expect(stage.node.raft.log.lastIndex.rawValue - before <= 100) }
     }
 
     @Test("keep-alives of long sessions share an entry, and each is answered within half a second")

@@ -187,7 +187,7 @@ struct RenewalBufferTests {
                     streams: []),
                 NobodySink(), due: at(5))
         }
-        let batches = buffer.takeAll(at: Instant(milliseconds: 0))
+        let batches = buffer.takeAll()
         #expect(batches.count == 1)
         let (renewals, sinks) = try #require(batches.first)
         #expect(renewals.map(\.session) == [2, 9])

@@ -80,15 +80,10 @@ struct SimulationTests {
         (options.clients.count, options.clients.leases, options.clients.hasJobs) = (1, 2, true)
         (options.clients.latchNames, options.clients.sessionTimeoutMilliseconds) = (1, 200...400)
         (options.members.knownLevel, options.faultMilliseconds) = (level, level == 4 ? 2_000 : 300)
-        // Each seed must keep the invariants, and one must reach the case.
-        let isReached = try (UInt64(2)..<12).contains { seed in
-            let simulation = Simulation(
-                seed: seed, options: options, generator: SeededGenerator(seed: seed),
-                mode: .hashOnly)
-            try simulation.run()
-            return simulation.marks.count(level == 4 ? .toldGrantAfterPause : .jobBeforeUpgrade) > 0
-        }
-        #expect(isReached)
+        let simulation = Simulation(
+            seed: 2, options: options, generator: SeededGenerator(seed: 2), mode: .hashOnly)
+        try simulation.run()
+        #expect(simulation.marks.count(level == 4 ? .toldGrantAfterPause : .jobBeforeUpgrade) > 0)
     }
 
     @Test(

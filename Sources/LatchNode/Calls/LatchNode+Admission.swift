@@ -78,7 +78,8 @@ extension LatchNode {
             }
             checkRights(before: renewal, of: who, deadline)
         }
-        let isCrowded = requests.calls.renewals.noteArrival(of: renewal.session, at: now)
+        let isCrowded = requests.calls.renewals.noteArrival(
+            of: renewal.session, isSteady: sink.isRepeated && isOnTime(renewal, ownership), at: now)
         // An overloaded node writes all the time, so waiting would save no write.
         let collects = isCrowded && requests.calls.deadlineOfOldestBlocked() == nil
         let delay: UInt64 =
@@ -119,11 +120,17 @@ extension LatchNode {
         return min(max(min(left / 20, timeout / 30), bounds.lowerBound), bounds.upperBound)
     }
 
+    /// Clients renew after a third of the TTL. One that serves many streams in turn falls behind.
+    private func isOnTime(_ renewal: Renewal, _ session: LatchMachine.Ownership) -> Bool {
+        guard case .own(let left) = session else { return false }
+        return left >= (ask { $0.timeoutMilliseconds(of: renewal.session) } ?? 0) / 5 * 3
+    }
+
     func flushRenewals(at now: Instant) {
         guard let due = requests.calls.renewals.due, due <= now || requests.calls.renewals.isFull
         else { return }
         let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
-        for batch in requests.calls.renewals.takeAll(at: now) {
+        for batch in requests.calls.renewals.takeAll() {
             admit(CommandEnvelope(.renew(batch.renewals)), batch, deadline)
         }
     }

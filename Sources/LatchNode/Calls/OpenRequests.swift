@@ -49,10 +49,10 @@ final class OpenRequests {
     /// The open calls that the status shows.
     var shownCount: Int { calls.count + reads.count }
 
-    /// The next moment at which a request needs a turn. Only renewals need one before `soon`.
+    /// The next moment at which a request needs a turn, but not before `soon`.
     func nextDeadline(soon: Instant) -> Instant {
         // Keep-alives that come in the meantime wait in the inbox, and may be more urgent.
-        if let due = calls.renewals.due { return min(due, soon) }
+        if calls.renewals.isBusy { return soon }
         // A call may wait for a full link, which does not tell when it has room again.
         if !calls.isEmpty && calls.hasWaiting || reads.canBegin || !delayed.isEmpty { return soon }
         // A gap may be overdue and stay open, because there is no leader.

@@ -20,48 +20,32 @@ struct RenewalBuffer {
     private var renewals: [Key: (renewal: Renewal, sinks: [any ReplySink])] = [:]
     /// The end of the shortest delay; nil if there is no keep-alive.
     private var endOfDelay: Instant?
-    /// The moment at which the crowd is over, unless another session is renewed before.
-    private var endOfCrowd: Instant = Instant(milliseconds: 0)
-    private var lastSession: SessionID?
-    /// About the sum of the last eight pauses between keep-alives, in milliseconds.
-    private var pauses: UInt64 = 0
-    /// The last keep-alive or entry. A client that waits for each answer makes no pause.
-    private var quietSince: Instant = Instant(milliseconds: 0)
+    private var crowd: Crowd
+    /// The crowd of the steady keep-alives alone. It may be thinner, because their wait holds up no
+    /// other renewal of their client.
+    private var steadyCrowd: Crowd
+    private var areAllSteady: Bool = true
 
     /// The moment to propose the entry; nil if there is no keep-alive. Keep-alives wait only while
     /// others keep coming.
-    var due: Instant? { endOfDelay.map { min($0, endOfCrowd) } }
-
-    /// The sessions that were renewed in this second, up to one more than a few.
-    private var recent: [SessionID] = []
-    private var recentUntil = Instant(milliseconds: 0)
-    private var wasCrowded = false
-    private let few: Int
-
-    init(_ thresholds: Thresholds = Thresholds()) {
-        (maximumCount, few) = (thresholds.renewalsPerEntry, thresholds.fewRenewals)
+    var due: Instant? {
+        endOfDelay.map { min($0, areAllSteady ? max(crowd.end, steadyCrowd.end) : crowd.end) }
     }
 
-    /// Notes a keep-alive. Returns whether it is in a crowd: many sessions were renewed in this
-    /// second or the last, and another one a moment ago.
-    ///
-    /// That moment is eight of the usual pauses, from 62 to 500 ms. So a thin crowd shares its
-    /// entries too, and a burst is soon over.
-    mutating func noteArrival(of session: SessionID, at now: Instant) -> Bool {
-        let isAlone: Bool = now >= endOfCrowd
-        if session != lastSession {
-            endOfCrowd = now.advanced(byMilliseconds: max(pauses, 62))
-            pauses = min(pauses * 7 / 8 + now.milliseconds(since: quietSince), 500)
-        }
-        quietSince = now
-        lastSession = session
-        if now >= recentUntil {
-            wasCrowded = recent.count > few && now.milliseconds(since: recentUntil) < 1_000
-            recent.removeAll(keepingCapacity: true)
-            recentUntil = now.advanced(byMilliseconds: 1_000)
-        }
-        if recent.count <= few, !recent.contains(session) { recent.append(session) }
-        return !isAlone && (wasCrowded || recent.count > few)
+    /// Whether keep-alives come so often that they should not each wake the node.
+    var isBusy: Bool { !areAllSteady || renewals.count > crowd.few }
+
+    init(_ thresholds: Thresholds = Thresholds()) {
+        maximumCount = thresholds.renewalsPerEntry
+        crowd = Crowd(few: thresholds.fewRenewals)
+        steadyCrowd = Crowd(few: thresholds.fewRenewals / 5)
+    }
+
+    /// Notes the keep-alive that is added next. Returns whether it is in a crowd.
+    mutating func noteArrival(of session: SessionID, isSteady: Bool, at now: Instant) -> Bool {
+        if !isSteady { areAllSteady = false }
+        let isInSteadyCrowd: Bool = isSteady && steadyCrowd.join(session, at: now)
+        return crowd.join(session, at: now) || isInSteadyCrowd
     }
 
     /// Whether there are enough keep-alives for a full entry, which is proposed at once.
@@ -86,8 +70,7 @@ struct RenewalBuffer {
     typealias Batch = (renewals: [Renewal], sinks: [[any ReplySink]])
 
     /// Removes and returns everything, in batches that each fit into one entry.
-    mutating func takeAll(at now: Instant) -> [Batch] {
-        quietSince = now
+    mutating func takeAll() -> [Batch] {
         var batches: [Batch] = []
         var batch: Batch = ([], [])
         var bytes = 0
@@ -104,7 +87,7 @@ struct RenewalBuffer {
         }
         if !batch.renewals.isEmpty { batches.append(batch) }
         renewals = [:]
-        endOfDelay = nil
+        (endOfDelay, areAllSteady) = (nil, true)
         return batches
     }
 
@@ -112,8 +95,40 @@ struct RenewalBuffer {
     mutating func removeAll() -> [any ReplySink] {
         let sinks = renewals.keys.sorted().flatMap { renewals[$0]?.sinks ?? [] }
         renewals = [:]
-        endOfDelay = nil
+        (endOfDelay, areAllSteady) = (nil, true)
         return sinks
+    }
+}
+
+/// Notices when more than a few sessions a second are renewed.
+private struct Crowd {
+    let few: Int
+    /// The moment at which the crowd is over, unless another session is renewed before.
+    var end: Instant = Instant(milliseconds: 0)
+    var lastSession: SessionID?
+    /// The sessions that were renewed in this second, up to one more than a few.
+    var recent: [SessionID] = []
+    var recentUntil: Instant = Instant(milliseconds: 0)
+    var wasCrowded: Bool = false
+
+    /// Returns whether many sessions were renewed in this second or the last, and another one a
+    /// moment ago.
+    ///
+    /// That moment is the time between two of `few` keep-alives a second. So the pauses of a crowd
+    /// cause only a few more entries.
+    mutating func join(_ session: SessionID, at now: Instant) -> Bool {
+        let isAlone: Bool = now >= end
+        if session != lastSession {
+            end = now.advanced(byMilliseconds: 1_000 / UInt64(max(few, 1)))
+        }
+        lastSession = session
+        if now >= recentUntil {
+            wasCrowded = recent.count > few && now.milliseconds(since: recentUntil) < 1_000
+            recent.removeAll(keepingCapacity: true)
+            recentUntil = now.advanced(byMilliseconds: 1_000)
+        }
+        if recent.count <= few, !recent.contains(session) { recent.append(session) }
+        return !isAlone && (wasCrowded || recent.count > few)
     }
 }
 

@@ -63,17 +63,20 @@ final class KeepAliveStream: @unchecked Sendable {
             sessions.append(try LatchRequest.session(session, isPresent: true))
         }
         let number = beats.begin(request.sequence, sessions.map(\.id), leases: leases)
+        let isRepeated: Bool = beats.isRepeated
         for (position, session) in sessions.enumerated() {
             let renewal = Renewal(
                 primitive: session.name, session: session.id, acknowledgedRequestID: 0, streams: [])
-            let sink = ResultSink(on: call.loop, renewsElsewhere: true) { [self] in
+            let sink = ResultSink(on: call.loop, renewsElsewhere: true, isRepeated: isRepeated) {
+                [self] in
                 settle(number, position, $0)
             }
             node.submit(.renew(renewal, sink), from: call.caller)
         }
         for (position, lease) in leases.enumerated() {
             let known = request.leases[position].knownLosses
-            let sink = ResultSink(on: call.loop, renewsElsewhere: true) { [self] in
+            let sink = ResultSink(on: call.loop, renewsElsewhere: true, isRepeated: isRepeated) {
+                [self] in
                 settle(number, position, $0, knownLosses: known)
             }
             node.submit(.renew(Renewal(lease: lease), sink), from: call.caller)
