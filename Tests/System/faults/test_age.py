@@ -1,0 +1,199 @@
+"""Nodes and clients grow old under load, for LATCH_AGE_MINUTES. All that they use must level off.
+
+The cluster keeps up to a million unused latches for 8 days, which would hide a leak. So each round deletes its new names.
+"""
+import collections
+import contextlib
+import functools
+import itertools
+import os
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from statistics import median
+
+import grpc
+import pytest
+from clients.etcd.wire import Client, under
+from harness import CALM_RAFT, PATIENCE, Latchd, NoAnswer, Relay, tools, until
+from harness.asking import decoded, post
+from harness.protobuf import field
+from harness.team import Team, commands
+
+EVERY, KEPT = 1000, 100
+# A level series may rise by a twentieth, and by this much more.
+NOISE = {"memory MB": 4, "descriptors": 4, "threads": 4, "files": 0, "files MB": 2}
+NAMES = map("new-{}".format, itertools.count())
+
+
+def thirds(series: list[float]) -> list[float]:
+    return [median(series[len(series) * n // 3:len(series) * (n + 1) // 3]) for n in range(3)]
+
+
+def is_level(kind: str, series: list[float]) -> bool:
+    """The first third is the time to warm up."""
+    _, middle, last = thirds(series)
+    return last <= 1.05 * middle + NOISE[kind]
+
+
+def usage(pid: int, folder: Path) -> dict[str, float]:
+    pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
+    sizes = [file.stat().st_size for file in folder.rglob("*")]
+    return {"memory MB": pages * os.sysconf("SC_PAGE_SIZE") / 1e6, "descriptors": len(os.listdir(f"/proc/{pid}/fd")),
+            "threads": len(os.listdir(f"/proc/{pid}/task")), "files": len(sizes), "files MB": sum(sizes) / 1e6}
+
+
+def library(team: Team, stop: threading.Event) -> int:
+    """Returns the number of grants. The jobs repeat their names, because a worker keeps a job of each name."""
+    grants = 0
+    while not stop.is_set():
+        jobs = {f"job{n}": next(NAMES) if n else "@" for n in range(32)}
+        for job, latch in jobs.items():
+            team.take(job, latch)
+        for job in jobs:
+            team.held(job)
+            team.send(f"cancel {job}")
+        for job in jobs:
+            team.expect(job, "released", is_answer=True)
+        grants += len(jobs)
+    return grants
+
+
+def http(address: str, tls: Path) -> None:
+    def call(method: str, **body: object) -> dict:
+        status, answer = post(f"https://{address}/latchd.v1.LatchService/{method}", body, str(tls))
+        if status != 200:
+            raise NoAnswer(answer)
+        return answer
+
+    lease, latch = call("GrantLease", ttlMs=30_000)["leaseId"], {"namespace": "default", "name": next(NAMES)}
+    assert call("PollAcquire", acquire={"leaseId": lease, "requestId": 1, "latch": latch, "participant": "p"})["fencingToken"]
+    call("Renew", leaseId=lease)
+    call("RevokeLease", leaseId=lease)
+
+
+def atomix(address: str, tls: Path) -> None:
+    def call(method: str, request: int, more: bytes = b"") -> dict:
+        stub = client.channel.unary_stream(f"/atomix.leader.LeaderLatchService/{method}")
+        answers = stub(field(1, header + field(3, request)) + more, timeout=PATIENCE)
+        answer = decoded(next(answers) if method == "Events" else b"".join(answers))
+        if decoded(answer[1])[6]:
+            raise NoAnswer(f"{method} is refused")
+        return answer
+
+    with Client(address, tls) as client:
+        header = field(1, field(1, next(NAMES)) + field(2, "default"))
+        header += field(2, decoded(call("Create", 0)[1])[1])
+        assert decoded(call("Latch", 1, field(2, "p"))[2])[2] == b"p"
+        for method in ("Events", "KeepAlive", "Close"):
+            call(method, 2)
+
+
+def etcd(address: str, tls: Path) -> None:
+    with Client(address, tls) as client:
+        name, lease = next(NAMES).encode(), client.grant(30)
+        client.stream("Watch").send(create_request=under(name + b"/"))
+        key = client.Lock(name=name, lease=lease).key
+        assert key.startswith(name)
+        client.Unlock(key=key)
+        client.LeaseRevoke(ID=lease)
+
+
+def api(cycle: Callable[[str, Path], None], nodes: Latchd, stop: threading.Event) -> int:
+    """Returns the number of whole cycles. Each has a new connection, and an election may break it off."""
+    grants, addresses = 0, itertools.cycle(nodes.addresses.values())
+    while not stop.is_set():
+        with contextlib.suppress(NoAnswer, grpc.RpcError):
+            cycle(next(addresses), Path(nodes.folder, "admin"))
+            grants += 1
+    return grants
+
+
+def total(nodes: Latchd, metric: str, *ids: int) -> int:
+    return sum(int(nodes.metric(node, f"latchd_{metric}") or 0) for node in ids or nodes.ids)
+
+
+def depose(nodes: Latchd) -> None:
+    """Freezes the leader until the log of its successor has left it behind."""
+    old = nodes.await_leader()
+    nodes.freeze(old)
+    try:
+        new = until("an election", PATIENCE, lambda: [node for node in nodes.ids if node != old and nodes.leads(node)])[0]
+        goal = total(nodes, "raft_last_log_index", new) + KEPT
+        until("a snapshot", PATIENCE, lambda: total(nodes, "raft_snapshot_index", new) > goal)
+    finally:
+        nodes.thaw(old)
+    until("the return of the old leader", PATIENCE, lambda: total(nodes, "raft_applied_index", old) > goal)
+
+
+def one_round(nodes: Latchd, relay: Relay, loads: dict[str, Callable], seconds: float) -> dict[str, int]:
+    """Returns how often each thing has happened."""
+    stop = threading.Event()
+    with ThreadPoolExecutor(len(loads)) as pool:
+        running = {name: pool.submit(load, stop) for name, load in loads.items()}
+        try:
+            depose(nodes)
+            time.sleep(seconds / 2)
+            cut = len(relay.sockets)
+            relay.cut()
+            relay.heal()
+            time.sleep(seconds / 2)
+        finally:
+            stop.set()
+    counts = {f"grants of {name}": load.result() for name, load in running.items()}
+    used = [{"namespace": "default", "name": name} for name in nodes.queues("new-")]
+    for at in range(0, len(used), 100):
+        nodes.read("LatchService/Delete", latches=used[at:at + 100], evenIfHeld=True)
+    return counts | {"cut connections": cut, "new names": len(used)}
+
+
+@pytest.mark.full
+def test_age(programs, stack, tmp_path):
+    seconds = 60 * float(os.environ.get("LATCH_AGE_MINUTES", "60"))
+    tools.java_worker()
+    workers = {name: ["env", "-C", tmp_path / name, f"TMPDIR={tmp_path / name}", *command]
+               for name, command in commands(programs, tools.go_worker()).items() if name != "run"}
+    workers["java"].append(f"-Djava.io.tmpdir={tmp_path}/java")
+    for name in workers:
+        (tmp_path / name).mkdir()
+    settings = f"{CALM_RAFT}snapshot: {{every_entries: {EVERY}, keep_entries: {KEPT}}}\n"
+    nodes = stack.enter_context(Latchd(programs, settings=settings, is_secure=True, rights=("hold", "*")))
+    relay = stack.enter_context(contextlib.closing(Relay(nodes.client.values())))
+    team = Team(workers, "age", relay.endpoints, nodes.tls)
+    stack.callback(team.kill)
+    team.take("elder", "@-elder")
+    team.held("elder")
+    team.send("observe observer @")
+    loads = {name: functools.partial(library, team.only(name)) for name in workers}
+    loads |= {cycle.__name__: functools.partial(api, cycle, nodes) for cycle in (http, atomix, etcd)}
+    watched = {f"node {n}": (process.pid, Path(nodes.data(n))) for n, process in nodes.processes.items()}
+    watched |= {one.name: (one.process.pid, tmp_path / one.name) for one in team.runners.values()}
+
+    samples, rounds, end = collections.defaultdict(list), [], time.monotonic() + seconds
+    while time.monotonic() < end or len(rounds) < 3:
+        rounds.append(one_round(nodes, relay, loads, min(30, seconds / 15)))
+        assert all(rounds[-1].values()), f"something did not happen in round {len(rounds)}: {rounds[-1]}"
+        for who, place in watched.items():
+            for kind, value in usage(*place).items():
+                samples[kind, who].append(value)
+
+    counts = {what: sum(one[what] for one in rounds) for what in rounds[0]}
+    counts |= {what: total(nodes, f"{what}_total") for what in ("raft_elections_won", "snapshots_taken", "snapshots_installed")}
+    # The clients' connections move from node to node.
+    samples["descriptors", "nodes"] = list(map(sum, zip(*(samples.pop(("descriptors", f"node {n}")) for n in nodes.ids))))
+    growing = [key for key, series in samples.items() if not is_level(key[0], series)]
+    print(f"\n{f'{len(rounds)} rounds':22}", *(f"{title:>9}" for title in ("first", "middle", "last", "highest")))
+    for key, series in sorted(samples.items()):
+        print(f"{key[0]:13}{key[1]:9}", *(f"{n:9.1f}" for n in (*thirds(series), max(series))), "GROWS" * (key in growing))
+    print(*(f"{what:22} {count:9}" for what, count in counts.items()), sep="\n")
+    assert all(counts.values()), counts
+    team.check("elder", "valid")
+    assert not growing
+
+
+@pytest.mark.parametrize("kind", NOISE)
+def test_verdict(kind):
+    assert not is_level(kind, [50 + n / 2 for n in range(90)])
+    assert is_level(kind, [50 + min(n, 30) + n % 3 for n in range(89)] + [500])
