@@ -33,6 +33,7 @@ import light
 import neighbours
 import pylibrary
 import recovery
+import starved
 import takeover
 from harness import Failure
 from run import HERE, PLACEMENTS, SYSTEMS, Run, progress
@@ -44,8 +45,9 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "reconnect": recovery.reconnect, "python": pylibrary.measure, "go": golibrary.measure,
     "java": javalibrary.measure, "neighbours": neighbours.measure, "takeover": takeover.measure,
     "wear": light.wear, "shell": light.shell, "holding": light.holding, "counts": counts.measure,
+    "starved": starved.measure,
 }
-ON_REQUEST = ("restarts", "reconnect")
+ON_REQUEST = ("restarts", "reconnect", "starved")
 
 
 def some_of(known: Collection[str]) -> Callable[[str], list[str]]:
@@ -65,7 +67,7 @@ def parse_options() -> tuple[list[str], Run]:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("parts", nargs="*", type=some_of(PARTS), metavar="PART",
-        help=f"{', '.join(PARTS)} (default: all but {' and '.join(ON_REQUEST)})")
+        help=f"{', '.join(PARTS)} (default: all but {', '.join(ON_REQUEST)})")
     add("--bin", default=".build/release",
         help="the folder with latchd, latchctl, latchbench, latchcount, latchworker (default %(default)s)")
     add("--released", default="", metavar="FOLDER", help="the folder with latchd and latchctl of the released version")
