@@ -15,15 +15,17 @@ from .scenes import OUTER_FAULTS, OWN_FAULTS, Form, Round
 
 # On starved nodes a call takes a second, and no grant of 3 s would begin.
 SHORT, LONG = Form(is_short=True, ttl=5, burst=30, stories=4), Form()
+SHORT_SCENES = ["pipe+handler+fork+burst", "pause+close+node_kill", "kill+node_stop", "cancel+cut", "stop+node_restart",
+                "pipe+silence", "preempt+quorum", "mix", "guard"]
 
 
 @contextlib.contextmanager
-def new_round(programs, form, seed):
+def new_round(programs, form, seed, is_secure=False):
     """At its end, a round without violations must have shown each of its faults. A failed one keeps its folder."""
     tools.java_worker()
     commands = team.commands(programs, tools.go_worker())
     # Handshakes and elections would overload debug nodes on a busy machine.
-    nodes = calm_nodes(programs, is_secure=seed % 2 == 1 and not form.is_short)
+    nodes = calm_nodes(programs, is_secure=is_secure or (seed % 2 == 1 and not form.is_short))
     nodes.settings = nodes.settings if form.is_short else ""
     folder = tempfile.mkdtemp(prefix=f"holders-{seed}-", dir=ROOT / ".build")
     print(f"\na round with LATCH_SEED={seed}, {'TLS' if nodes.is_secure else 'plaintext'}")
@@ -80,8 +82,7 @@ def short_rounds(programs, seed):
 
 
 class TestShortRound:
-    @pytest.mark.parametrize("scene", ["pipe+handler+fork+burst", "pause+close+node_kill", "kill+node_stop", "cancel+cut",
-                                       "stop+node_restart", "pipe+silence", "preempt+quorum", "mix", "guard"])
+    @pytest.mark.parametrize("scene", SHORT_SCENES)
     def test_holders_keep_the_contract(self, short_rounds, scene):
         check(next(short_rounds), scene)
 
@@ -106,3 +107,14 @@ def test_holders_keep_the_contract_in_random_rounds(programs, seed, pytestconfig
 def test_a_guard_ends_a_lease_after_a_proven_crash_and_only_then(programs, seed):
     with new_round(programs, LONG, seed) as round:
         check(round, "guard")
+
+
+@pytest.mark.full
+def test_slow_programs_keep_the_contract_with_tls(programs, seed):
+    """For `make sanitizers`. A leak shows only at an exit, so the nodes and the Swift workers end in order."""
+    with new_round(programs, SHORT._replace(ttl=10), seed, is_secure=True) as round:
+        for scene in SHORT_SCENES:
+            check(round, scene)
+        for process in (one for worker in round.workers if worker.kind == "swift" for one in worker.processes.values()):
+            process.communicate(timeout=round.patience)
+        assert [round.nodes.stop(node)[0] for node in round.nodes.ids] == [0, 0, 0]
