@@ -29,7 +29,7 @@ TEST_FLAGS ?=
 TIER := all
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade clients jdks etcd dist fresh lan model quick test-all
+.PHONY: upgrade clients jdks etcd dist fresh lan model quick test-all sanitizers age api release-check
 
 ##@ Every day
 
@@ -140,7 +140,17 @@ chaos: release ## Real nodes and clients, real faults, checked histories, for MI
 	@.ci/build -c release --product latchchaos
 	@.ci/build -c release --product latchworker
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
-	$(FULL)/faults/holders -s -k 'not ShortRound' --bin=.build/release --round-minutes=$$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
+	$(FULL)/faults/holders -s -k 'not ShortRound and not slow_programs' --bin=.build/release --round-minutes=$$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
+
+sanitizers: setup ## Real nodes with TLS and the Swift library under faults, with ThreadSanitizer and AddressSanitizer
+	@$(SETUP_ALL)
+	Tests/Tools/Sanitizers/sanitize thread
+	Tests/Tools/Sanitizers/sanitize address
+
+age: release ## One hour of real nodes and all libraries: memory, descriptors, threads and files must level off
+	@.ci/build -c release --product latchworker
+	@$(SETUP_ALL)
+	$(FULL)/faults/test_age.py -s --bin=.build/release
 
 lan: release ## Holders on a LAN whose machines fail, and the runbooks; LAN='-k runbooks' selects
 	@.ci/build -c release --product latchworker
@@ -173,6 +183,13 @@ site: release ## The page in a browser and the alerts in Prometheus, while nodes
 	$(FULL)/release/site --bin=.build/release
 
 ##@ Tests of a release
+
+release-check: ## Every long target on this commit, in one table; resumes after an interruption (needs root)
+	@.ci/release-check release verify api clients jdks etcd examples site chaos sanitizers age fuzz sim soak \
+		service fresh upgrade containers lan bench mutants
+
+api: setup ## Compare the public Swift API with that of the last release
+	.ci/api
 
 upgrade: release ## From each release to this tree and back, and its programs on today's libraries; FROM=25dce99e selects
 	@.ci/setup upgrade

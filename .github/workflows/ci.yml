@@ -48,10 +48,10 @@ jobs:
           persist-credentials: false
       - run: .ci/macos
 
-  upgrade:
+  long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     container:
       image: swift:6.3-bookworm
       options: --privileged --init
@@ -62,4 +62,4 @@ jobs:
           # The releases are built from the history.
           fetch-depth: 0
       - run: .ci/prepare-container
-      - run: make upgrade
+      - run: make ${{ github.event_name == 'schedule' && 'upgrade' || 'release-check' }}
