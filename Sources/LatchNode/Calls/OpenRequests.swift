@@ -49,18 +49,21 @@ final class OpenRequests {
     /// The open calls that the status shows.
     var shownCount: Int { calls.count + reads.count }
 
-    /// The next moment at which a request needs a turn, but not before `soon`.
+    /// The next moment at which a request needs a turn. Only renewals need one before `soon`.
     func nextDeadline(soon: Instant) -> Instant {
-        // Keep-alives that come in the meantime wait in the inbox, and may be more urgent.
-        if calls.renewals.isBusy { return soon }
-        // A call may wait for a full link, which does not tell when it has room again.
-        if !calls.isEmpty && calls.hasWaiting || reads.canBegin || !delayed.isEmpty { return soon }
-        // A gap may be overdue and stay open, because there is no leader.
-        func deadline(of calls: inout CallTable) -> Instant { calls.nextDeadline }
-        var next: Instant = deadline(of: &calls)
-        if !reads.isEmpty { next = min(next, reads.nextDeadline) }
+        func look(at calls: inout CallTable) -> (next: Instant, due: Instant?) {
+            // A call may wait for a full link, which does not tell when it has room again.
+            // Keep-alives of a busy crowd wait in the inbox, and may be more urgent.
+            let polls: Bool = !calls.isEmpty && calls.hasWaiting || calls.renewals.isBusy
+            return (polls ? soon : calls.nextDeadline, calls.renewals.due)
+        }
+        var (next, due): (Instant, Instant?) = look(at: &calls)
+        if !delayed.isEmpty || reads.canBegin { next = soon }
+        if !reads.isEmpty, soon < next { next = min(next, reads.nextDeadline) }
         if let oldest = large.oldest { next = min(next, oldest.deadline) }
-        return max(soon, next)
+        // A gap may be overdue and stay open, because there is no leader.
+        if next < soon { next = soon }
+        return due.map { min($0, next) } ?? next
     }
 
     /// Fails the requests that no leader has, and whose callers can ask another node.

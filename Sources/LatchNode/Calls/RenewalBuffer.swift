@@ -27,13 +27,10 @@ struct RenewalBuffer {
     private var areAllSteady: Bool = true
 
     /// The moment to propose the entry; nil if there is no keep-alive. Keep-alives wait only while
-    /// others keep coming.
-    var due: Instant? {
-        endOfDelay.map { min($0, areAllSteady ? max(crowd.end, steadyCrowd.end) : crowd.end) }
-    }
-
+    /// others keep coming. Each turn reads it, and a getter would copy the buffer.
+    private(set) var due: Instant?
     /// Whether keep-alives come so often that they should not each wake the node.
-    var isBusy: Bool { !areAllSteady || renewals.count > crowd.few }
+    private(set) var isBusy: Bool = false
 
     init(_ thresholds: Thresholds = Thresholds()) {
         maximumCount = thresholds.renewalsPerEntry
@@ -63,7 +60,10 @@ struct RenewalBuffer {
         } else {
             renewals[key] = (renewal, [sink])
         }
-        endOfDelay = min(endOfDelay ?? due, due)
+        let end: Instant = min(endOfDelay ?? due, due)
+        endOfDelay = end
+        self.due = min(end, areAllSteady ? max(crowd.end, steadyCrowd.end) : crowd.end)
+        isBusy = !areAllSteady || renewals.count > crowd.few
     }
 
     /// The keep-alives of one entry, ascending, with the callers of each.
@@ -87,7 +87,7 @@ struct RenewalBuffer {
         }
         if !batch.renewals.isEmpty { batches.append(batch) }
         renewals = [:]
-        (endOfDelay, areAllSteady) = (nil, true)
+        (endOfDelay, due, isBusy, areAllSteady) = (nil, nil, false, true)
         return batches
     }
 
@@ -95,7 +95,7 @@ struct RenewalBuffer {
     mutating func removeAll() -> [any ReplySink] {
         let sinks = renewals.keys.sorted().flatMap { renewals[$0]?.sinks ?? [] }
         renewals = [:]
-        (endOfDelay, areAllSteady) = (nil, true)
+        (endOfDelay, due, isBusy, areAllSteady) = (nil, nil, false, true)
         return sinks
     }
 }

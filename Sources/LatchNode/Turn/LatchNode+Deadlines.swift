@@ -73,7 +73,6 @@ extension LatchNode {
         // A node that is behind still checks its deadlines.
         var next = timerDeadline ?? soon
         next = min(next, requests.nextDeadline(soon: soon))
-        if let due = requests.calls.renewals.due { next = min(next, due) }
         let leadership: Leadership = leadership
         if !leadership.isInTouch, requests.calls.urgentBytes > 0 { next = min(next, soon) }
         next = min(next, proposals.deadline(after: now))
