@@ -14,6 +14,7 @@ enum Vigil {
     static func prepare() {
         guard certificate != nil else { return }
         let load: @convention(c) (UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? = { _ in
+            pthread_detach(pthread_self())
             Vigil.certificate?.prepare()
             Vigil.preparation.leave()
             return nil

@@ -73,7 +73,8 @@ package func cString(_ text: String) -> UnsafeMutablePointer<CChar> {
 }
 
 /// The arguments of this process as C strings, which stay until the process ends.
-package var rawArguments: [UnsafeMutablePointer<CChar>] { OwnArguments.bytes.map(copied) }
+package nonisolated(unsafe) let rawArguments: [UnsafeMutablePointer<CChar>] =
+    OwnArguments.bytes.map(copied)
 
 private func copied(_ bytes: [UInt8]) -> UnsafeMutablePointer<CChar> {
     let copy = UnsafeMutablePointer<CChar>.allocate(capacity: bytes.count + 1)
