@@ -18,7 +18,7 @@ type beat struct {
 
 // newBeat needs c.mu.
 func (l *lease) newBeat(try uint64, at instant) beat {
-	request := &pb.KeepAliveRequest{Sequence: try}
+	request := &pb.KeepAliveRequest{Sequence: try, Steady: true}
 	if l.session != nil {
 		request.Sessions = []*pb.Session{l.session}
 	} else {

@@ -15,8 +15,8 @@ package protocol ReplySink: AnyObject, Sendable {
     var lateSink: (any ReplySink)? { get }
     /// The longest time for which its keep-alive may wait for others.
     var longestDelayMilliseconds: UInt64 { get }
-    /// Whether its stream renews only this session, as it did the last time.
-    var isRepeated: Bool { get }
+    /// Whether its client says that no other keep-alive waits for this one.
+    var isSteady: Bool { get }
     /// Whether the caller wants to hear soon that this node cannot decide its keep-alive. The
     /// clients of Atomix and etcd do not: a failure may end their session.
     var renewsElsewhere: Bool { get }
@@ -30,7 +30,7 @@ extension ReplySink {
     package var shownLatch: PrimitiveName? { nil }
     package var lateSink: (any ReplySink)? { nil }
     package var longestDelayMilliseconds: UInt64 { .max }
-    package var isRepeated: Bool { false }
+    package var isSteady: Bool { false }
     package var renewsElsewhere: Bool { false }
     package var claims: [GrantClaim] { [] }
 }

@@ -97,7 +97,7 @@ package struct Thresholds: Sendable {
     /// The largest number of keep-alives in one entry. Fewer than the calls that a connection may
     /// have open, so that a client with many sessions on one connection goes on.
     package var renewalsPerEntry: Int = 512
-    /// The number of sessions a second that may each have their own entries.
+    /// The number of sessions a second that may each have their own entries; a fifth if steady.
     package var fewRenewals: Int = 16
     /// The number of acquisitions up to which each renewal of a lease looks at their rights.
     package var smallLease: Int = 64

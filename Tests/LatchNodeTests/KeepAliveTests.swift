@@ -8,10 +8,11 @@ import Testing
 
 @Suite("Keep-alives on their way to the log")
 struct KeepAliveTests {
-    private func renew(_ session: SessionID, _ stage: NodeStage, again: Bool = false) -> ResultSink
+    private func renew(_ session: SessionID, _ stage: NodeStage, isSteady: Bool = false)
+        -> ResultSink
     {
         let sink = ResultSink(loop: stage.loop)
-        sink.isRepeated = again
+        sink.isSteady = isSteady
         let renewal = Renewal(
             primitive: .demo, session: session, acknowledgedRequestID: 0, streams: [])
         stage.node.submit(.renew(renewal, sink))
@@ -23,8 +24,8 @@ struct KeepAliveTests {
     }
 
     /// Renews many sessions at once, so that the node collects further keep-alives.
-    private func crowd(_ stage: NodeStage) {
-        let sinks = (0..<20).map { _ in stage.open() }.map { renew($0, stage) }
+    private func crowd(_ stage: NodeStage, isSteady: Bool = false) {
+        let sinks = (0..<20).map { _ in stage.open() }.map { renew($0, stage, isSteady: isSteady) }
         stage.wait { sinks.allSatisfy(isAlive) }
     }
 
@@ -37,7 +38,7 @@ struct KeepAliveTests {
         let sessions = (0..<3).map { _ in stage.open() }
         for _ in 0..<2 {
             for step in 0..<200 {
-                let sink = renew(sessions[step % 3], stage, again: step % 2 == 0)
+                let sink = renew(sessions[step % 3], stage, isSteady: step % 2 == 0)
                 stage.loop.run()
                 #expect(isAlive(sink))
                 stage.loop.advanceTime(by: .milliseconds(7))
@@ -49,30 +50,31 @@ struct KeepAliveTests {
 
     @Test(
         "a keep-alive that comes alone waits for nothing, however many sessions came a while ago",
-        arguments: [1_000, 5_000, 60_000] as [UInt64])
-    func afterCrowd(timeout: UInt64) throws {
+        arguments: [1_000, 5_000, 60_000] as [UInt64], [false, true])
+    func afterCrowd(timeout: UInt64, isSteady: Bool) throws {
         let stage = try NodeStage()
         stage.node.startOnLoop()
         let session = stage.open(timeout: timeout)
         for _ in 0..<3 {
-            crowd(stage)
+            crowd(stage, isSteady: true)
             for _ in 0..<3 {
-                stage.loop.advanceTime(by: .milliseconds(100))
-                let sink = renew(session, stage, again: true)
+                stage.loop.advanceTime(by: .milliseconds(isSteady ? 333 : 100))
+                let sink = renew(session, stage, isSteady: isSteady)
                 stage.loop.run()
                 #expect(isAlive(sink))
             }
         }
     }
 
-    @Test("the last keep-alive of a crowd waits only until nobody follows")
-    func endOfCrowd() throws {
+    @Test(
+        "the last keep-alive of a crowd waits only until nobody follows", arguments: [false, true])
+    func endOfCrowd(isSteady: Bool) throws {
         let stage = try NodeStage()
         stage.node.startOnLoop()
-        let session = stage.open()
-        crowd(stage)
-        let sink = renew(session, stage)
-        stage.loop.advanceTime(by: .milliseconds(61))
+        let session = stage.open(timeout: 60_000)
+        crowd(stage, isSteady: isSteady)
+        let sink = renew(session, stage, isSteady: isSteady)
+        stage.loop.advanceTime(by: .milliseconds(isSteady ? 332 : 61))
         #expect(sink.isWaiting)
         stage.loop.advanceTime(by: .milliseconds(1))
         #expect(isAlive(sink))
@@ -81,7 +83,7 @@ struct KeepAliveTests {
     @Test(
         "thirty holders share entries, and a client that renews its sessions in turn keeps up",
         arguments: [(0, false), (4, false), (60, false), (25, true), (60, true)])
-    func thinCrowd(count: Int, hasStreamForEach: Bool) throws {
+    func thinCrowd(count: Int, claimsToBeSteady: Bool) throws {
         let stage = try NodeStage()
         stage.node.startOnLoop()
         let holders = (0..<30).map { _ in stage.open(timeout: 10_000) }
@@ -90,12 +92,16 @@ struct KeepAliveTests {
         var (sinks, turns): ([ResultSink], [ResultSink]) = ([], [])
         var (next, waited) = (0, 0)
         for now in stride(from: 0, to: 30_000, by: 10) {
-            if now % 100 == 0 { sinks.append(renew(holders[now / 100 % 30], stage, again: true)) }
+            if now % 100 == 0 {
+                sinks.append(renew(holders[now / 100 % 30], stage, isSteady: true))
+            }
+            // No holder waits longer than a thirtieth of its TTL.
+            if now % 100 == 40, sinks.count > 3 { #expect(isAlive(sinks[sinks.count - 4])) }
             if turns.last?.isWaiting == true {
                 (next, waited) = (next + 10, waited + 10)
             } else if count > 0, now >= next {
-                let again = hasStreamForEach && turns.count >= count
-                turns.append(renew(own[turns.count % count], stage, again: again))
+                let isSteady = claimsToBeSteady && turns.count >= count
+                turns.append(renew(own[turns.count % count], stage, isSteady: isSteady))
                 // An answer travels for 50 ms, and a rest follows each round.
                 next = now + (turns.count % count == 0 ? 1_000 : 50)
             }

@@ -36,7 +36,7 @@ final class ResultSink: ReplySink, @unchecked Sendable {
     let loop: any EventLoop
     let canAskElsewhere: Bool
     var shownLatch: PrimitiveName?
-    var isRepeated = false
+    var isSteady = false
     private(set) var result: NodeResult?
     var isWaiting: Bool { result == nil }
 

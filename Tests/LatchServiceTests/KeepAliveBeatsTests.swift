@@ -8,16 +8,6 @@ import Testing
 
 @Suite("Beats of a KeepAlive stream")
 struct KeepAliveBeatsTests {
-    @Test("A beat is repeated only if it renews one lease, as the one before it")
-    func repeated() {
-        var beats = KeepAliveBeats()
-        let found = ([[1], [1], [2], [1], [1, 2], [1, 2], [], []] as [[LeaseID]]).map { leases in
-            _ = beats.begin(0, [], leases: leases)
-            return beats.isRepeated
-        }
-        #expect(found == [false, true, false, false, false, false, false, false])
-    }
-
     @Test("Beats are answered in order, and undecided sessions are in jeopardy")
     func order() {
         var beats = KeepAliveBeats()

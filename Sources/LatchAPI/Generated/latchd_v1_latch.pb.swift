@@ -1322,6 +1322,10 @@ package nonisolated struct Latchd_V1_KeepAliveRequest: Sendable {
 
   package var leases: [Latchd_V1_LeaseRenewal] = []
 
+  /// Set it if no other renewal waits for this response. A node then delays the request more often,
+  /// by up to a thirtieth of the TTL, and writes less.
+  package var steady: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -3870,7 +3874,7 @@ nonisolated extension Latchd_V1_OpenSessionResponse: SwiftProtobuf.Message, Swif
 
 nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeepAliveRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}sessions\0\u{1}leases\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}sessions\0\u{1}leases\0\u{1}steady\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3881,6 +3885,7 @@ nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftPr
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.sessions) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.leases) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.steady) }()
       default: break
       }
     }
@@ -3896,6 +3901,9 @@ nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftPr
     if !self.leases.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.leases, fieldNumber: 3)
     }
+    if self.steady != false {
+      try visitor.visitSingularBoolField(value: self.steady, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3903,6 +3911,7 @@ nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftPr
     if lhs.sequence != rhs.sequence {return false}
     if lhs.sessions != rhs.sessions {return false}
     if lhs.leases != rhs.leases {return false}
+    if lhs.steady != rhs.steady {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -268,6 +268,7 @@ final class SessionKeeper: Sendable {
     private func request(_ beat: BeatBook.Beat, in state: State) -> Latchd_V1_KeepAliveRequest {
         .with {
             $0.sequence = beat.sequence
+            $0.steady = true
             for key in beat.sessions {
                 guard let lease = state.sessions[key] else { continue }
                 if let session = lease.session {

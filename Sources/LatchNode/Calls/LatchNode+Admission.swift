@@ -79,7 +79,7 @@ extension LatchNode {
             checkRights(before: renewal, of: who, deadline)
         }
         let isCrowded = requests.calls.renewals.noteArrival(
-            of: renewal.session, isSteady: sink.isRepeated && isOnTime(renewal, ownership), at: now)
+            of: renewal.session, isSteady: sink.isSteady && isOnTime(renewal, ownership), at: now)
         // An overloaded node writes all the time, so waiting would save no write.
         let collects = isCrowded && requests.calls.deadlineOfOldestBlocked() == nil
         let delay: UInt64 =
@@ -120,7 +120,7 @@ extension LatchNode {
         return min(max(min(left / 20, timeout / 30), bounds.lowerBound), bounds.upperBound)
     }
 
-    /// Clients renew after a third of the TTL. One that serves many streams in turn falls behind.
+    /// Clients renew after a third of the TTL. One that is later has no time to give.
     private func isOnTime(_ renewal: Renewal, _ session: LatchMachine.Ownership) -> Bool {
         guard case .own(let left) = session else { return false }
         return left >= (ask { $0.timeoutMilliseconds(of: renewal.session) } ?? 0) / 5 * 3

@@ -21,7 +21,7 @@ class Relay: ReplySink, @unchecked Sendable {
     var canAskElsewhere: Bool { sink.canAskElsewhere }
     var shownLatch: PrimitiveName? { sink.shownLatch }
     var lateSink: (any ReplySink)? { sink.lateSink }
-    var isRepeated: Bool { sink.isRepeated }
+    var isSteady: Bool { sink.isSteady }
     var renewsElsewhere: Bool { sink.renewsElsewhere }
     var claims: [GrantClaim] { sink.claims }
 

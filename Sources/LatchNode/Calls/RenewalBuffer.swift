@@ -93,10 +93,7 @@ struct RenewalBuffer {
 
     /// Removes and returns every caller. None of their keep-alives was proposed.
     mutating func removeAll() -> [any ReplySink] {
-        let sinks = renewals.keys.sorted().flatMap { renewals[$0]?.sinks ?? [] }
-        renewals = [:]
-        (endOfDelay, due, isBusy, areAllSteady) = (nil, nil, false, true)
-        return sinks
+        takeAll().flatMap { $0.sinks.joined() }
     }
 }
 

@@ -16,9 +16,6 @@ struct KeepAliveBeats {
     private var nextNumber: UInt64 = 0
     /// The number of sessions in unanswered beats. A beat without sessions counts as one.
     private(set) var sessions = 0
-    /// Whether the last two beats had one session, and the same.
-    private(set) var isRepeated: Bool = false
-    private var lastOnly: SessionID?
 
     var isEmpty: Bool { beats.isEmpty }
 
@@ -34,8 +31,6 @@ struct KeepAliveBeats {
         response.sessions = sessions.map { Latchd_V1_SessionLife($0, .jeopardy) }
         response.leases = leases.map(Latchd_V1_LeaseState.init(undecided:))
         let count = sessions.count + leases.count
-        let only: SessionID? = count == 1 ? sessions.first ?? leases.first : nil
-        (isRepeated, lastOnly) = (only != nil && only == lastOnly, only)
         beats.append(Beat(number: number, response: response, unsettled: count))
         self.sessions += max(1, count)
         return number

@@ -63,11 +63,12 @@ final class KeepAliveStream: @unchecked Sendable {
             sessions.append(try LatchRequest.session(session, isPresent: true))
         }
         let number = beats.begin(request.sequence, sessions.map(\.id), leases: leases)
-        let isRepeated: Bool = beats.isRepeated
+        // A new stream may replace one that has failed, so its first beat is urgent.
+        let isSteady: Bool = request.steady && number > 0
         for (position, session) in sessions.enumerated() {
             let renewal = Renewal(
                 primitive: session.name, session: session.id, acknowledgedRequestID: 0, streams: [])
-            let sink = ResultSink(on: call.loop, renewsElsewhere: true, isRepeated: isRepeated) {
+            let sink = ResultSink(on: call.loop, renewsElsewhere: true, isSteady: isSteady) {
                 [self] in
                 settle(number, position, $0)
             }
@@ -75,7 +76,7 @@ final class KeepAliveStream: @unchecked Sendable {
         }
         for (position, lease) in leases.enumerated() {
             let known = request.leases[position].knownLosses
-            let sink = ResultSink(on: call.loop, renewsElsewhere: true, isRepeated: isRepeated) {
+            let sink = ResultSink(on: call.loop, renewsElsewhere: true, isSteady: isSteady) {
                 [self] in
                 settle(number, position, $0, knownLosses: known)
             }

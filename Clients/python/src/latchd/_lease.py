@@ -305,7 +305,7 @@ class Lease:
 
     def _renewal(self, number: int) -> wire.KeepAliveRequest:
         renewal = wire.LeaseRenewal(lease_id=self.id, known_losses=self.rules.known_losses)
-        return wire.KeepAliveRequest(sequence=number, leases=[renewal])
+        return wire.KeepAliveRequest(sequence=number, leases=[renewal], steady=True)
 
     def _receive(self, answer: wire.KeepAliveResponse) -> tuple[str, int]:
         """Applies the news in an answer. Returns the state of the lease, and the milliseconds that it is valid for."""

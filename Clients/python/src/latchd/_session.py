@@ -84,7 +84,7 @@ class Session(Lease):
         return wire.PublishRequest(session=self._session)
 
     def _renewal(self, number: int) -> wire.KeepAliveRequest:
-        return wire.KeepAliveRequest(sequence=number, sessions=[self._session])
+        return wire.KeepAliveRequest(sequence=number, sessions=[self._session], steady=True)
 
     def _receive(self, answer: wire.KeepAliveResponse) -> tuple[str, int]:
         life, rules = answer.sessions[0] if answer.sessions else wire.SessionLife(), self.rules

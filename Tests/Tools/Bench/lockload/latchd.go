@@ -26,6 +26,7 @@ const (
 	// The fields of KeepAliveRequest and KeepAliveResponse.
 	sessionsField protowire.Number = 2
 	leasesField   protowire.Number = 3
+	steadyField   protowire.Number = 4
 	// The limit of one KeepAliveRequest.
 	renewalsPerRequest = 1000
 )
@@ -160,7 +161,7 @@ func (n *node) sendRenewals(stream grpc.ClientStream, field protowire.Number) {
 		n.mutex.Lock()
 		for _, renewal := range n.kept {
 			if count%renewalsPerRequest == 0 {
-				requests = append(requests, nil)
+				requests = append(requests, newMessage().number(steadyField, 1))
 			}
 			last := &requests[len(requests)-1]
 			*last = last.nested(field, renewal)

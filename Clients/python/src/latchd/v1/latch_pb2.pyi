@@ -417,14 +417,16 @@ class JoinResponse(_message.Message):
     def __init__(self, state: _Optional[_Union[JoinState, str]] = ..., position: _Optional[int] = ..., participants: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., heartbeat: bool = ..., holder: _Optional[str] = ...) -> None: ...
 
 class KeepAliveRequest(_message.Message):
-    __slots__ = ["leases", "sequence", "sessions"]
+    __slots__ = ["leases", "sequence", "sessions", "steady"]
     LEASES_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
+    STEADY_FIELD_NUMBER: _ClassVar[int]
     leases: _containers.RepeatedCompositeFieldContainer[LeaseRenewal]
     sequence: int
     sessions: _containers.RepeatedCompositeFieldContainer[Session]
-    def __init__(self, sequence: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[Session, _Mapping]]] = ..., leases: _Optional[_Iterable[_Union[LeaseRenewal, _Mapping]]] = ...) -> None: ...
+    steady: bool
+    def __init__(self, sequence: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[Session, _Mapping]]] = ..., leases: _Optional[_Iterable[_Union[LeaseRenewal, _Mapping]]] = ..., steady: bool = ...) -> None: ...
 
 class KeepAliveResponse(_message.Message):
     __slots__ = ["leases", "sequence", "sessions"]
