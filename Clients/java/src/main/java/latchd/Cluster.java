@@ -18,6 +18,8 @@ import latchd.Routes.Lane;
 final class Cluster {
     /** The time between two comparisons. They also keep the spare connections in use. */
     static final long PERIOD = 25_000;
+    /** A periodic comparison races only after this time. With the period, it stays below the manual's 30 s. */
+    private static final long LEISURE = 4000;
     /** The time that an endpoint has for its answer. */
     private static final long WITHIN = 10_000;
 
@@ -40,7 +42,7 @@ final class Cluster {
         client.threads.checkOpen();
         if (identity.isEmpty() || !strangers.isEmpty()) {
             Future<Void> earlier = survey;
-            Future<Void> joined = survey();
+            Future<Void> joined = survey(false);
             try {
                 // The survey ends a moment after its first caller's time, and knows the cause.
                 Threads.join(joined, until + 500);
@@ -49,7 +51,7 @@ final class Cluster {
                     throw failure;
                 }
                 // Its answers may be older than this call, and the mixture may be over.
-                Threads.join(survey(), until + 500);
+                Threads.join(survey(false), until + 500);
             }
         }
         return identity;
@@ -60,17 +62,17 @@ final class Cluster {
     }
 
     /** Starts a comparison, unless one is under way. */
-    synchronized Future<Void> survey() {
+    synchronized Future<Void> survey(boolean isPeriodic) {
         if (survey == null) {
             client.threads.start(() -> Threads.outlastFullHeap(() -> {
                 while (client.threads.sleep(PERIOD)) {
-                    survey();
+                    survey(true);
                 }
             }));
         }
         if (survey == null || survey.isDone()) {
             FutureTask<Void> next = new FutureTask<>(() -> {
-                compareAll();
+                compareAll(isPeriodic);
                 return null;
             });
             // If no thread can start, no caller may be left to wait for this one.
@@ -80,12 +82,12 @@ final class Cluster {
         return survey;
     }
 
-    private void compareAll() throws InterruptedException {
+    private void compareAll(boolean isPeriodic) throws InterruptedException {
         routes.refresh();
         Route.Reply first;
         boolean isOwn = true;
         try {
-            first = identify(identity);
+            first = isPeriodic && isKnown() && strangers.isEmpty() ? identifyAtLeisure() : identify(identity);
         } catch (LatchException failure) {
             if (identity.isEmpty() || !failure.is("other-cluster")) {
                 throw failure;
@@ -109,8 +111,31 @@ final class Cluster {
         }
     }
 
+    private static Route.Call question(String known) {
+        return new Route.Call("Identify", new Json().put("identity", known), "");
+    }
+
+    /** No call waits for this answer, and the handshakes of a race would take the processor from late renewals. */
+    private Route.Reply identifyAtLeisure() throws InterruptedException {
+        try {
+            return new Tries(routes, Lane.CALL, question(identity)) {
+                @Override
+                long gap(int number) {
+                    return LEISURE;
+                }
+
+                @Override
+                boolean isHopeless(Route.Reply reply) {
+                    return true;
+                }
+            }.run(Clock.now() + LEISURE);
+        } catch (LatchException failure) {
+            return identify(identity);
+        }
+    }
+
     private Route.Reply identify(String known) throws InterruptedException {
-        return new Tries(routes, Lane.CALL, new Route.Call("Identify", new Json().put("identity", known), "")) {
+        return new Tries(routes, Lane.CALL, question(known)) {
             private final Set<String> failed = new HashSet<>();
             private int refusals;
 

@@ -353,7 +353,7 @@ final class Lease {
         @Override
         boolean isHopeless(Route.Reply failed) {
             if (failed.failure().is("other-cluster")) {
-                client.cluster.survey();
+                client.cluster.survey(false);
             }
             return false;
         }

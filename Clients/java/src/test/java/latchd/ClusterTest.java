@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.List;
+import java.util.concurrent.ExecutionException;
 import latchd.LatchException.Kind;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -38,10 +39,49 @@ class ClusterTest extends Fixture {
         try (LatchClient mixed = at(NODE.endpoint() + "," + relay.endpoint()).build()) {
             Grant grant = mixed.acquire(name, LONG);
             relay.on("*", Relay.Seen::forward);
-            mixed.cluster.survey();
+            mixed.cluster.survey(true);
             loses(grant, "mixed");
             fails(Kind.MIXED_CLUSTERS, () -> mixed.acquire(name + 2, LONG));
         }
+    }
+
+    @Test
+    void aPeriodicComparisonSendsNoTryBesideALateOne() throws Exception {
+        client.get(name);
+        int before = relay.seen("Identify").size();
+        relay.on("Identify", Relay.late(client.routes.patience() + 500));
+        long began = Clock.now();
+        client.cluster.survey(true).get();
+        // On a stalled machine the race may still begin, after its time.
+        assertTrue(relay.seen("Identify").stream().skip(before + 1).allMatch(one -> one.at() >= began + 4000));
+    }
+
+    @Test
+    void aPeriodicComparisonPassesASilentConnectionAndFindsAnotherCluster() throws Exception {
+        try (Relay stranger = new Relay(OTHER.endpoint())) {
+            stranger.on("*", Relay.OUTAGE);
+            try (LatchClient mixed = at(relay.endpoint() + "," + stranger.endpoint()).build()) {
+                Grant grant = mixed.acquire(name, LONG);
+                int old = relay.connections.get();
+                relay.on("Identify", one -> one.connection() > old ? one.forward() : "");
+                stranger.on("*", Relay.Seen::forward);
+                try {
+                    mixed.cluster.survey(true).get();
+                } catch (ExecutionException failure) {
+                    // On a slow machine the stranger's answer may come after the end.
+                    mentions("is not of one cluster", failure);
+                }
+                loses(grant, "mixed");
+            }
+        }
+    }
+
+    @Test
+    void aPeriodicComparisonFindsANewCluster() throws Exception {
+        client.get(name);
+        relay.node = OTHER.endpoint();
+        client.cluster.survey(true).get();
+        assertEquals(client.acquire(name, LONG).token(), OTHER.holder(name).token());
     }
 
     @Test

@@ -112,7 +112,7 @@ class NetworkTest extends Fixture {
         assertEquals(List.of(relay.endpoint()), client.routes.endpoints.all(1));
         List<String> members = List.of(relay.endpoint(), NODE.endpoint());
         relay.on("Identify", request -> Relay.ok(Relay.body(request.forward()).put("endpoints", members)));
-        client.cluster.survey().get();
+        client.cluster.survey(true).get();
         relay.close();
         client.routes.moveTo(relay.endpoint());
         client.acquire(name, LONG).close();
@@ -126,7 +126,7 @@ class NetworkTest extends Fixture {
             other.on("Identify", request -> Relay.ok(Relay.body(request.forward()).put("leader", false)));
             client.get(name);
             until(() -> {
-                client.cluster.survey().get();
+                client.cluster.survey(true).get();
                 List<Integer> used = other.seen("Identify").stream().filter(request -> request.body().has("withinMs"))
                     .map(Relay.Seen::connection).toList();
                 return used.stream().distinct().count() < used.size();

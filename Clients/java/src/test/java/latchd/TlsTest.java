@@ -64,7 +64,7 @@ class TlsTest extends Fixture {
             SSLContext former = context(app);
             shell("cp admin/tls.* app");
             until(() -> {
-                app.cluster.survey().get();
+                app.cluster.survey(true).get();
                 return context(app) != former;
             });
             app.acquire(name, LONG.ttl(HOUR.plus(HOUR))).close();
