@@ -11,11 +11,12 @@ from pathlib import Path
 
 from harness import ROOT, Latchd
 from harness.latchd import calm_nodes
+from harness.network import isolation
 from harness.servers import cpu_seconds
 from harness.team import Runner, commands
-from harness.tools import python_with
+from harness.tools import install, python_with
 from run import Run, figure, progress, running, table
-from takeover import GO_WORKER, PATH
+from takeover import GO_WORKER
 
 LIBRARIES = {"swift": "Swift", "asyncio": "Python", "go": "Go", "java": "Java"}
 SHARES = (1, 0.05, 0.02, 0.01)
@@ -76,11 +77,10 @@ def row(nodes: Latchd, kind: str, share: float) -> list[str]:
 
 
 def measure(run: Run) -> None:
+    install("lan-short")
     subprocess.run([ROOT / "Tests/System/clients/go/build", GO_WORKER], check=True)
     subprocess.run([ROOT / "Tests/System/clients/java/build"], check=True)
-    alone = ["setpriv", "--pdeathsig=KILL", "unshare", *(["--map-root-user"] if os.geteuid() else []), "--net", "--pid",
-             "--mount-proc", "--kill-child", "env", f"PATH={PATH}", "sh", "-ec", 'ip link set lo up; "$@"; exit', "sh",
-             python_with("newest", "latchd"), __file__, run.bin]
+    alone = [*isolation(), "sh", "-ec", 'ip link set lo up; "$@"; exit', "sh", python_with("newest", "latchd"), __file__, run.bin]
     with ExitStack() as stack:
         loads = [stack.enter_context(running([*alone, kind])) for kind in LIBRARIES]
         table(f"{CLIENTS} starved clients: new connections/ms of CPU for each due renewal/losses so far",
