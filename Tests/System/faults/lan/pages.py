@@ -54,8 +54,7 @@ def shape(line):
     line = re.sub(r"\b(leader|follower|(pre-?)?[cC]andidate)\b", "role", line)
     # Only a node that has led knows how long another one is silent.
     line = re.sub(r"  leads$", "  ready", line).replace("SILENT for", "SILENT")
-    # An upgrade begins with a latchctl that counts "sessions".
-    line = re.sub(r"(?<=\d) (sessions?|participants?( was| were)?)\b", "0", line)
+    line = re.sub(r"(?<=\d) participants?( was| were)?\b", "0", line)
     line = re.sub(r"(?<=\d) (ms|s|m|bytes|k?B|latch(es)?)\b|\b[0-9a-f]{8,}\b", "0", line)
     line = re.sub(r"(\d+\.\d+\.\d+\.\d+)|\w*\d[\w.]*", lambda found: found[1] or "", line)
     return " ".join(word.rstrip(".") for word in line.split() if word != "-")
