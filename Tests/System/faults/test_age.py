@@ -1,7 +1,4 @@
-"""Nodes and clients grow old under load, for LATCH_AGE_MINUTES. All that they use must level off.
-
-The cluster keeps up to a million unused latches for 8 days, which would hide a leak. So each round deletes its new names.
-"""
+"""Nodes and clients grow old under load. All that they use must level off, or stay within its documented limit."""
 import collections
 import contextlib
 import functools
@@ -20,9 +17,14 @@ from clients.etcd.wire import Client, under
 from harness import CALM_RAFT, PATIENCE, Latchd, NoAnswer, Relay, tools, until
 from harness.asking import decoded, post
 from harness.protobuf import field
+from harness.servers import megabytes
 from harness.team import Team, commands
 
 EVERY, KEPT = 1000, 100
+# The entries of a round. If a round had a fixed time, the peak of the state would follow the speed of the machine.
+ROUND = 10_000
+# The write-ahead log grows in rare steps, up to its limit in Docs/Internals/Storage.md.
+WAL, MOST_WAL_BYTES = "latchd.sqlite-wal", 16 << 20
 # A level series may rise by a twentieth, and by this much more.
 NOISE = {"memory MB": 4, "descriptors": 4, "threads": 4, "files": 0, "files MB": 2}
 NAMES = map("new-{}".format, itertools.count())
@@ -39,10 +41,10 @@ def is_level(kind: str, series: list[float]) -> bool:
 
 
 def usage(pid: int, folder: Path) -> dict[str, float]:
-    pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
-    sizes = [file.stat().st_size for file in folder.rglob("*")]
-    return {"memory MB": pages * os.sysconf("SC_PAGE_SIZE") / 1e6, "descriptors": len(os.listdir(f"/proc/{pid}/fd")),
-            "threads": len(os.listdir(f"/proc/{pid}/task")), "files": len(sizes), "files MB": sum(sizes) / 1e6}
+    sizes = {file: file.stat().st_size for file in folder.rglob("*")}
+    assert sizes.pop(folder / WAL, 0) <= MOST_WAL_BYTES
+    return {"memory MB": megabytes(pid), "descriptors": len(os.listdir(f"/proc/{pid}/fd")),
+            "threads": len(os.listdir(f"/proc/{pid}/task")), "files": len(sizes), "files MB": sum(sizes.values()) / 1e6}
 
 
 def library(team: Team, stop: threading.Event) -> int:
@@ -111,8 +113,8 @@ def api(cycle: Callable[[str, Path], None], nodes: Latchd, stop: threading.Event
     return grants
 
 
-def total(nodes: Latchd, metric: str, *ids: int) -> int:
-    return sum(int(nodes.metric(node, f"latchd_{metric}") or 0) for node in ids or nodes.ids)
+def await_index(nodes: Latchd, node: int, kind: str, goal: int) -> None:
+    until(f"the {kind} index {goal} of node {node}", PATIENCE, lambda: nodes.total([node], f"latchd_raft_{kind}_index") > goal)
 
 
 def depose(nodes: Latchd) -> None:
@@ -121,25 +123,29 @@ def depose(nodes: Latchd) -> None:
     nodes.freeze(old)
     try:
         new = until("an election", PATIENCE, lambda: [node for node in nodes.ids if node != old and nodes.leads(node)])[0]
-        goal = total(nodes, "raft_last_log_index", new) + KEPT
-        until("a snapshot", PATIENCE, lambda: total(nodes, "raft_snapshot_index", new) > goal)
+        goal = nodes.total([new], "latchd_raft_last_log_index") + KEPT
+        await_index(nodes, new, "snapshot", goal)
     finally:
         nodes.thaw(old)
-    until("the return of the old leader", PATIENCE, lambda: total(nodes, "raft_applied_index", old) > goal)
+    await_index(nodes, old, "applied", goal)
 
 
-def one_round(nodes: Latchd, relay: Relay, loads: dict[str, Callable], seconds: float) -> dict[str, int]:
+def one_round(nodes: Latchd, relay: Relay, loads: dict[str, Callable]) -> dict[str, int]:
     """Returns how often each thing has happened."""
-    stop = threading.Event()
+    def work(entries: int) -> None:
+        for done in range(0, entries, EVERY):
+            await_index(nodes, 1, "applied", first + done + EVERY)
+
+    stop, first = threading.Event(), nodes.total([1], "latchd_raft_applied_index")
     with ThreadPoolExecutor(len(loads)) as pool:
         running = {name: pool.submit(load, stop) for name, load in loads.items()}
         try:
             depose(nodes)
-            time.sleep(seconds / 2)
+            work(ROUND // 2)
             cut = len(relay.sockets)
             relay.cut()
             relay.heal()
-            time.sleep(seconds / 2)
+            work(ROUND)
         finally:
             stop.set()
     counts = {f"grants of {name}": load.result() for name, load in running.items()}
@@ -151,11 +157,13 @@ def one_round(nodes: Latchd, relay: Relay, loads: dict[str, Callable], seconds: 
 
 @pytest.mark.full
 def test_age(programs, stack, tmp_path):
+    """Each round deletes its names. A million released latches would hide a leak, and make snapshots rare."""
     seconds = 60 * float(os.environ.get("LATCH_AGE_MINUTES", "60"))
     tools.java_worker()
     workers = {name: ["env", "-C", tmp_path / name, f"TMPDIR={tmp_path / name}", *command]
                for name, command in commands(programs, tools.go_worker()).items() if name != "run"}
-    workers["java"].append(f"-Djava.io.tmpdir={tmp_path}/java")
+    # Otherwise garbage touches new pages of the heap until the first full collection, which looks like a leak.
+    workers["java"] += ["-XX:+AlwaysPreTouch", f"-Djava.io.tmpdir={tmp_path}/java"]
     for name in workers:
         (tmp_path / name).mkdir()
     settings = f"{CALM_RAFT}snapshot: {{every_entries: {EVERY}, keep_entries: {KEPT}}}\n"
@@ -173,14 +181,15 @@ def test_age(programs, stack, tmp_path):
 
     samples, rounds, end = collections.defaultdict(list), [], time.monotonic() + seconds
     while time.monotonic() < end or len(rounds) < 3:
-        rounds.append(one_round(nodes, relay, loads, min(30, seconds / 15)))
+        rounds.append(one_round(nodes, relay, loads))
         assert all(rounds[-1].values()), f"something did not happen in round {len(rounds)}: {rounds[-1]}"
         for who, place in watched.items():
             for kind, value in usage(*place).items():
                 samples[kind, who].append(value)
 
     counts = {what: sum(one[what] for one in rounds) for what in rounds[0]}
-    counts |= {what: total(nodes, f"{what}_total") for what in ("raft_elections_won", "snapshots_taken", "snapshots_installed")}
+    counts |= {what: nodes.total(nodes.ids, f"latchd_{what}_total")
+               for what in ("raft_elections_won", "snapshots_taken", "snapshots_installed")}
     # The clients' connections move from node to node.
     samples["descriptors", "nodes"] = list(map(sum, zip(*(samples.pop(("descriptors", f"node {n}")) for n in nodes.ids))))
     growing = [key for key, series in samples.items() if not is_level(key[0], series)]

@@ -36,6 +36,11 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def megabytes(pid: int, kind: str = "VmRSS") -> float:
+    """The resident memory of a process. With `VmHWM`: its peak."""
+    return int(re.findall(kind + r":\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) * 1024 / 1e6
+
+
 class Servers:
     """The nodes run inside a `with` block, and their folder is removed at its end.
 
@@ -213,6 +218,11 @@ class Servers:
         found = re.search(rf"(?m)^{re.escape(name)} (\S+)$", self.visit(node, "metrics")[1])
         return float(found[1]) if found else None
 
+    def total(self, nodes: Sequence[int], *starts: str) -> int:
+        """Adds up all metrics of these nodes whose lines begin so."""
+        pages = "".join(self.page(node, "metrics", PATIENCE) for node in nodes)
+        return round(sum(float(line.split()[-1]) for line in pages.splitlines() if line.startswith(starts)))
+
     def leader(self) -> int:
         """The id of the node that knows that it leads. 0 if there is none."""
         for node in self.ids:
@@ -246,9 +256,4 @@ class Servers:
         return sum(cpu_seconds(process.pid) for process in self.processes.values())
 
     def megabytes(self, kind: str = "VmRSS") -> list[float]:
-        """The resident memory of each node. With `VmHWM`: its peak."""
-        found = []
-        for process in self.processes.values():
-            with open(f"/proc/{process.pid}/status") as status:
-                found.append(int(re.findall(kind + r":\s+(\d+)", status.read())[0]) * 1024 / 1e6)
-        return found
+        return [megabytes(process.pid, kind) for process in self.processes.values()]

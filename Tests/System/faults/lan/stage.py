@@ -130,8 +130,3 @@ class Stage:
             return [len(self.latch(node, name).get("participants", ())) for name in names]
         keys = must(*self.etcdctl(self.nodes.addresses[node]), "get", "", "--prefix", "--keys-only", "--consistency=s")
         return [keys.count(f"{name}/") for name in names]
-
-    def total(self, nodes, *starts):
-        """Adds up all metrics of these nodes whose lines begin so."""
-        pages = "".join(self.nodes.page(node, "metrics", PATIENCE) for node in nodes)
-        return round(sum(float(line.split()[-1]) for line in pages.splitlines() if line.startswith(starts)))

@@ -81,9 +81,9 @@ LIMITS = {healthy: (1.05, 0), paused: (2, 1), slow: (2, 1), overloaded: (2, 1)}
 def counts(stage):
     """A node may merge two renewals of a lease. But each further try is a new stream or a call of Renew, so none is missed."""
     nodes = stage.nodes
-    renewals, at = stage.total([1], "latchd_renewals_total"), time.monotonic()
-    streams = stage.total(nodes.ids, f"latchd_grpc_open_calls{{{RENEWAL}", f"latchd_grpc_calls_total{{{RENEWAL}")
-    calls = stage.total(nodes.ids, 'latchd_grpc_calls_total{method="/latchd.v1.LatchService/Renew"')
+    renewals, at = nodes.total([1], "latchd_renewals_total"), time.monotonic()
+    streams = nodes.total(nodes.ids, f"latchd_grpc_open_calls{{{RENEWAL}", f"latchd_grpc_calls_total{{{RENEWAL}")
+    calls = nodes.total(nodes.ids, 'latchd_grpc_calls_total{method="/latchd.v1.LatchService/Renew"')
     return at, renewals, streams, calls, sum(machine.packets("dials") for machine in nodes.machines.values())
 
 
@@ -134,7 +134,7 @@ def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
     time.sleep(max(2 * period, COMPARISON + period))
     expect_health(stage, holders)
     stage.begin("all hold")
-    links_lost = stage.total(stage.nodes.ids, "latchd_peer_links_lost_total")
+    links_lost = stage.nodes.total(stage.nodes.ids, "latchd_peer_links_lost_total")
     for phase, (most_renewals, most_tries) in LIMITS.items():
         stage.tell("-", phase.__name__)
         # Without the flood, the clients' handshakes may use the time that the nodes leave.
@@ -155,7 +155,7 @@ def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
         # A loss may come late, and the clients forget the slow round trips.
         time.sleep(0 if phase in (healthy, paused) else stage.ttl)
         stage.phases.append([f"{way}, {phase.__name__}", due, renewals, streams, dials, sum(job.has_failed for job in holders)])
-    if lost := stage.total(stage.nodes.ids, "latchd_peer_links_lost_total") - links_lost:
+    if lost := stage.nodes.total(stage.nodes.ids, "latchd_peer_links_lost_total") - links_lost:
         failures.append(f"the nodes have lost {lost} links")
     stage.verdicts = [verdict(stage, "crowd", job, not job.has_failed) for job in holders]
     assert not failures

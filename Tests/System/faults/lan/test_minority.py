@@ -64,7 +64,7 @@ def play(stage, fault, role, ways):
         victims = choose_victims(stage, role, successor)
     stage.point_dnat_at(nodes.ids)
     majority = others(stage, victims)
-    streams = [stage.total(some, f"latchd_grpc_open_calls{{{RENEWAL}") for some in (victims, nodes.ids)]
+    streams = [nodes.total(some, f"latchd_grpc_open_calls{{{RENEWAL}") for some in (victims, nodes.ids)]
     if not stage.is_etcd:
         print(f"{streams[0]} of {streams[1]} renewal streams are at the victims")
     expect_health(stage, holders + leavers + waiters)
