@@ -57,16 +57,18 @@ async function post(endpoint, method, body, identity, timeoutMs) {
 
 /** Tries node after node for one TTL. A late try stays open beside the next, and the first answer wins. */
 async function call(lease, method, body) {
-  const pollMs = body.pollMs ?? 0, limit = now() + ttl;
+  const lateMs = (body.pollMs ?? 0) + Math.min(ttl / 20, 1000), limit = now() + ttl;
   let settle, last = { message: "no node answers" };
   const settled = new Promise((resolve) => (settle = resolve));
   for (let node = favourite; now() < limit && !lease.isOver; node = (node + 1) % endpoints.length) {
+    // A starved process waits longer, or new handshakes would leave it no time for the answers.
+    const due = now() + lateMs, late = sleep(lateMs).then(() => sleep(Math.min(4 * Math.max(now() - due, 0), ttl / 5)));
     const attempt = post(endpoints[node], method, body, lease.identity, ttl).then((answer) => {
       if (!answer.message || answer.isFinal) return settle({ ...answer, node });
       last = answer;
       return sleep(Number(answer.retryMs ?? 50));
     });
-    const answer = await Promise.race([settled, attempt, sleep(pollMs + Math.min(ttl / 20, 1000))]);
+    const answer = await Promise.race([settled, attempt, late]);
     if (answer?.message) throw answer;
     favourite = answer?.node ?? favourite;
     if (answer) return answer;
@@ -116,9 +118,7 @@ async function hold(lease, token) {
     grant.isDraining ||= verdict.state === "GRANT_STATE_DRAINING";
     lease.rejoinMs = verdict.rejoinAfterMs ?? lease.rejoinMs;
   }
-  async function keep() {
-    while (grant.isValid()) await sleep(Math.max(due - now(), 0)).then(confirm);
-  }
+  const keep = async () => { while (grant.isValid()) await sleep(Math.max(due - now(), 0)).then(confirm); };
   await confirm();
   keep().catch(() => (deadline = -Infinity));
   await work(grant);
