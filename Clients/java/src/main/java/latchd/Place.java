@@ -19,6 +19,8 @@ final class Place {
     final Signal draining;
     final Signal jeopardy;
     private final Threads threads;
+    /** It is made early, because a lambda whose first use meets a full heap may fail for ever. */
+    private final Threads.Task sender = this::sendRelease;
     private final long changesAtEntry;
     private List<Grant.Part> parts;
     private long deadline;
@@ -306,7 +308,7 @@ final class Place {
         synchronized (lease) {
             finish(false);
             if (!sending) {
-                threads.enqueue(this::sendRelease);
+                threads.enqueue(sender);
                 sending = true;
             }
         }
@@ -345,7 +347,13 @@ final class Place {
             if (lease.needsReleases()) {
                 Route.Call call = lease.call("Release", new Json().put("requestId", id).put("abandoned", !succeeded));
                 long until = Clock.now() + lease.client.timeout;
-                Threads.uninterruptibly(() -> lease.client.calls.release(call, until));
+                // This is no lambda, for the reason given at `sender`.
+                Threads.uninterruptibly(new Threads.Task() {
+                    @Override
+                    public void run() throws InterruptedException {
+                        lease.client.calls.release(call, until);
+                    }
+                });
             }
             isDone = true;
         } catch (LatchException failure) {

@@ -51,12 +51,17 @@ final class Threads {
 
     /** Runs the task at once, in a thread of its own. */
     void start(Task task) {
-        tasks.execute(() -> run(task));
+        tasks.execute(runnable(task));
     }
 
     /** Runs the task when one of a few threads is free. */
     void enqueue(Task task) {
-        chores.execute(() -> run(task));
+        chores.execute(runnable(task));
+    }
+
+    /** Both pools share one lambda, so a release at a full heap is not its first use. */
+    private Runnable runnable(Task task) {
+        return () -> run(task);
     }
 
     private void run(Task task) {
