@@ -40,6 +40,7 @@ final class AnswerSink: SubscriberSink, @unchecked Sendable {
 
     var canAskElsewhere: Bool { call.canAskElsewhere }
     var renewsElsewhere: Bool { call.renewsElsewhere }
+    var isSteady: Bool { renewsElsewhere && !call.number.isMultiple(of: 8) }
 
     /// Takes the result. A second result is a violation.
     func complete(_ result: NodeResult) {

@@ -1,7 +1,27 @@
 import RaftCore
 
-// The disks of a majority stand still, so the leader commits nothing.
+// Disks that stand still.
 extension Simulation {
+    /// The leader's disk hangs, and the others commit without it. A server may crash meanwhile.
+    func scheduleHang() {
+        time.after(generator.draw(from: 50...200)) { [self] in
+            guard !areFaultsOver else { return }
+            guard let leader = servingLeader else { return scheduleHang() }
+            let timeout: UInt64 = options.settings.electionTimeoutMilliseconds.upperBound
+            leader.isStalled = true
+            trace.note("the disk of \(leader.id) stands still")
+            time.after(generator.draw(upTo: timeout)) { [self] in
+                guard !areFaultsOver, generator.happens(permille: 600) else { return }
+                crash(server(), survivors: nil)
+            }
+            time.after(timeout + generator.draw(from: 50...500)) { [self] in
+                leader.isStalled = false
+                scheduleHang()
+            }
+        }
+    }
+
+    /// The disks of a majority stand still, so the leader commits nothing.
     func scheduleStall() {
         time.after(generator.draw(from: 200...700)) { [self] in
             guard !areFaultsOver else { return }

@@ -4,7 +4,7 @@ import RaftCore
 
 // I60: the course of a ``Trial``. Afterwards the run ends like any other.
 extension Simulation {
-    private var servingLeader: SimulatedProcess? {
+    var servingLeader: SimulatedProcess? {
         processes.first { !$0.isStopped && $0.node?.raft.isReadyToServe == true }
     }
 

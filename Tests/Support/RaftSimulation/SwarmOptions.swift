@@ -311,8 +311,8 @@ package struct SwarmOptions: Sendable {
         if maximumPendingCalls < 100 { thresholds.callsPerTurn = Thresholds().callsPerTurn }
         longestQueueMilliseconds = generator.pick([10, 50, longestQueueMilliseconds])
         guard generator.happens(permille: 500) else { return }
-        (thresholds.stuckMilliseconds, thresholds.handOverMilliseconds) = (0, 300)
-        nemesis.slowDisk = 3
+        (thresholds.stuckMilliseconds, thresholds.handOverMilliseconds) = (0, 20)
+        settings.maximumUncommittedBytes = generator.pick([400, settings.maximumUncommittedBytes])
     }
 
     /// Makes the limits in bytes and the portions of some seeds small.
