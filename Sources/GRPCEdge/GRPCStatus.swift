@@ -31,9 +31,5 @@ package struct GRPCStatus: Sendable {
         self.message = message
     }
 
-    package init(code: GRPCStatusCode, message: String) {
-        self.init(code, message)
-    }
-
     package static let ok = GRPCStatus(.ok)
 }

@@ -13,9 +13,6 @@ package struct ByteWriter: Sendable {
         bytes.reserveCapacity(capacity)
     }
 
-    /// The number of bytes written so far.
-    package var count: Int { bytes.count }
-
     /// Writes one byte.
     package mutating func write(_ value: UInt8) { bytes.append(value) }
 

@@ -33,8 +33,6 @@ package struct Effects: Sendable, Equatable {
     package var oldSnapshots: [Snapshot] = []
 
     package init() {}
-
-    package var isEmpty: Bool { self == Effects() }
 }
 
 /// One durable step. The host writes the fields from top to bottom in one transaction.

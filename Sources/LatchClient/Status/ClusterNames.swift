@@ -26,11 +26,6 @@ package struct ClusterNames: Sendable {
         }
     }
 
-    /// Whether the node behind `endpoint` has told its cluster.
-    package func knows(_ endpoint: Endpoint) -> Bool {
-        members.contains(endpoint) || strangers[endpoint] != nil
-    }
-
     /// Whether no endpoint belongs to another cluster now.
     package var isOne: Bool { strangers.isEmpty }
 
