@@ -32,6 +32,14 @@ struct RunCoreTests {
             core.handle(.holding(grant()), at: moment(5)) == [.publish(grant()), .start(grant())])
     }
 
+    @Test("a guard that cannot read /proc causes a warning, and no release")
+    func blindGuard() {
+        var core = running()
+        let warning = RunCore.blindness(RunFailure("the guard cannot read /proc", errno: EMFILE))
+        #expect(core.handle(.report(.blind(errno: EMFILE)), at: moment(20)) == [.warn(warning)])
+        #expect(warning.contains("ulimit -n"))
+    }
+
     private let notice = RunCore.Input.draining("b asks", until: moment(30_000))
 
     @Test("after --max-time the result is 118, whatever else happens, and nothing is repeated")

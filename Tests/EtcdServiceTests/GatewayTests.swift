@@ -199,6 +199,32 @@ struct GatewayTests {
         #expect(answer.statuses == [status] && !client.channel.isActive && client.isClean)
     }
 
+    @Test("an election's leader is shown, changes its value and resigns")
+    func election() throws {
+        func ask(_ verb: String, _ body: String) -> String {
+            client.send(PlainConnection.post("election/" + verb, body))
+        }
+        #expect(ask("campaign", lock).contains(#""key":"YS8y""#))
+        let found: Etcd_RangeResponse = try stage.call("KV/Range", rangeRequest("a/", "a0"))
+        let revision = try #require(found.kvs.first).createRevision
+        let leader = #"{"leader":{"name":"YQ==","key":"YS8y","lease":2,"rev":\#(revision)}"#
+        #expect(ask("proclaim", leader + #","value":"bmV3"}"#).statuses == [200])
+        #expect(ask("leader", #"{"name":"YQ=="}"#).contains(#""value":"bmV3""#))
+        #expect(ask("resign", leader + "}").statuses == [200])
+        #expect(try queue().isEmpty)
+    }
+
+    @Test(
+        "other paths, a wrong method and a wrong timeout each have their status",
+        arguments: [
+            ("/v3/maintenance/status", "1S", 200), ("/v3/maintenance/status", "soon", 400),
+            ("/v2/keys", "1S", 404), ("/version", "1S", 405),
+        ] as [(String, String, Int)])
+    func paths(path: String, timeout: String, status: Int) {
+        let head = "POST \(path) HTTP/1.1\r\nHost: a\r\nGrpc-Timeout: \(timeout)\r\n"
+        #expect(client.send(head + "Content-Length: 2\r\n\r\n{}").statuses == [status])
+    }
+
     @Test("a misspelled enum value is refused, but not in an unknown field")
     func enums() {
         let wrong = #"{"compare":[{"x":1,"key":"YQ","result":"not_equal"}]}"#

@@ -57,4 +57,42 @@ struct OptionsTests {
             #expect(leases.seen.grantCalls == 0)
         }
     }
+
+    @Test("an empty participant and a TTL out of range are refused before any call")
+    func ranges() async throws {
+        try await ScriptedLeases.with { leases, _, cluster in
+            for options in [
+                LatchOptions(participant: ""), LatchOptions(ttl: .milliseconds(9)),
+                LatchOptions(ttl: .seconds(86_401)),
+            ] {
+                let error = await #expect(throws: LatchError.self) {
+                    try await cluster.withLatch("a", options: options) { _ in }
+                }
+                #expect(error?.code == .invalidArgument)
+            }
+            #expect(leases.seen.grantCalls == 0)
+        }
+    }
+
+    @Test("a reader cannot hand over, and nobody acts without a grant")
+    func withoutGrant() async throws {
+        try await ScriptedLeases.with { _, _, cluster in
+            let hold = try await cluster.hold("a", options: LatchOptions(ttl: long, shared: true))
+            try await until("the grant") { hold.grant != nil }
+            let grant = try #require(hold.grant)
+            let error = await #expect(throws: LatchError.self) { try await hold.handOver(to: "b") }
+            #expect(error?.code == .invalidArgument)
+            try grant.check()
+            try await hold.leave()
+            let idle = try Latch("a", on: cluster)
+            let acts: [@Sendable () async throws -> Void] = [
+                { try grant.check() }, { try await hold.publish("v") },
+                { try await idle.publish("v") }, { try await idle.handOver(to: "b") },
+            ]
+            for act in acts {
+                let refusal = await #expect(throws: LatchError.self) { try await act() }
+                #expect(refusal?.code == .grantLost)
+            }
+        }
+    }
 }

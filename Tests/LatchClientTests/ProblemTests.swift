@@ -21,6 +21,7 @@ struct ProblemTests {
         #expect(statusText(status).hasSuffix("\nNode 1: it hangs"))
         nodes[2].problems = ["disk": "it hangs"]
         #expect(status.health == .noQuorum(leader: 1, followers: 1, needed: 2))
+        #expect(statusText(status).contains("NO QUORUM: node 1 claims to lead"))
     }
 
     @Test("a failed write is never healthy, also if only a follower answers")

@@ -177,6 +177,21 @@ struct LeaderRouteTests {
 
 @Suite("Keep-alives folded into one entry")
 struct RenewalBufferTests {
+    @Test("keep-alives that do not fit into one entry go into the next, with their callers")
+    func splits() {
+        var buffer = RenewalBuffer()
+        for session in UInt64(1)...513 {
+            let renewal = Renewal(
+                primitive: primitive, session: session, acknowledgedRequestID: 0, streams: [])
+            buffer.add(renewal, NobodySink(), due: at(5))
+        }
+        let batches = buffer.takeAll()
+        let firsts: [UInt64] = batches.map { $0.renewals[0].session }
+        let callers: [Int] = batches.map { $0.sinks.count }
+        #expect(firsts == [1, 513])
+        #expect(callers == [512, 1])
+    }
+
     @Test("sessions are ascending, each once, and every caller of a session is kept")
     func folds() throws {
         var buffer = RenewalBuffer()

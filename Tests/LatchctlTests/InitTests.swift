@@ -62,12 +62,43 @@ struct InitTests {
             ("p a b A", "named twice"), ("p a:7301", "without a port"), ("p a,b,c", "no host"),
             ("p 0.0.0.0", "can dial"), ("p a b 127.0.1.1", "cannot reach"),
             ("p 10.0.0.256", "no host"), ("p a..b", "no host"), ("p a b c d e f g h", "1 to 7"),
+            ("p 127.0.0.1 127.0.0.2 127.0.0.3 --listen ::", "share their ports"),
         ])
     func mistakes(words: String, cause: String) throws {
         let error = try #require(throws: (any Error).self) {
             try Init.parse(words.components(separatedBy: " "))
         }
         #expect(Init.message(for: error).contains(cause))
+    }
+
+    @Test(
+        "a mistake in a later step is refused before any call",
+        arguments: [
+            ("members size 4", "1, 3, 5 or 7"), ("access allow job hold", "Name the latches"),
+            ("cert client job --namespace n", "--namespace needs"),
+            ("doctor --samples 0", "1 to 10000"), ("doctor --ttl 9ms", "at least 10ms"),
+        ])
+    func laterMistakes(words: String, cause: String) throws {
+        let error = try #require(throws: (any Error).self) {
+            _ = try Latchctl.parseAsRoot(words.components(separatedBy: " "))
+        }
+        #expect(Latchctl.message(for: error).contains(cause))
+    }
+
+    @Test("restore empties a cluster only with --empty, and recover refuses the data of another")
+    func foreignData() async throws {
+        let ports = FreePorts.take(2)
+        try await shell(
+            """
+            member='peer: "127.0.0.1:\(ports[0])", client: "127.0.0.1:\(ports[1])"'
+            is() { echo "{cluster: $1, node: $2, data: data, members: [{id: $2, $member}]}" > f; }
+            mkdir -m 700 data; is p 1
+            fails 64 'Name a backup' latchd restore --force -c f
+            fails 64 'Name a backup' latchd restore backup --empty --force -c f
+            fails 0 'The cluster is empty' latchd restore --empty --force -c f
+            is q 1; fails 65 'belongs to node' latchd recover --yes -c f
+            is p 2; fails 65 'belongs to node' latchd recover --yes -c f
+            """)
     }
 
     @Test("a later run overwrites nothing, and writes a replacement that joins")
@@ -141,6 +172,12 @@ struct InitTests {
             ("rm job/tls.crt", "cert client job", "job/tls.crt"),
             (":", "cert client job --endpoints x:1", "and not x:1"),
             (":", "cert rotate --finish --force", "no rotation"),
+            ("rm ca/ca.key", "cert client new", "there is no ca/ca.key"),
+            ("cp other/ca/ca.key ca", "cert client new", "is not the key of ca/ca.crt"),
+            (
+                "cp job/tls.* ..; latchctl cert rotate; mv ../tls.* job",
+                "cert rotate --finish --force", "job has an old certificate"
+            ),
         ]
         var script: String = """
             mkdir -p work/other; (cd work/other; latchctl init p a b c)

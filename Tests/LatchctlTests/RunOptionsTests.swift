@@ -92,6 +92,7 @@ struct RunOptionsTests {
             ["job", "--max-time", "0s", "--", "true"], ["job", "--max-time=-1s", "--", "true"],
             ["job", "--max-time", "401d", "--", "true"],
             ["job", "--kill-mode", "none", "--", "true"],
+            ["job", "--ttl", "25h", "--", "true"],
         ]
         for arguments in wrong {
             #expect(throws: (any Error).self, "\(arguments)") { try Run.parse(arguments) }

@@ -30,10 +30,12 @@ struct CommandTests {
         } throws: { LatchdCommand.exitCode(for: $0).rawValue == ExitStatus.usage.rawValue }
     }
 
-    @Test("--check and --bootstrap contradict each other")
-    func contradiction() {
+    @Test(
+        "--bootstrap goes with no option for checking or joining",
+        arguments: ["--check", "--join", "--set-aside", "--observer"])
+    func contradiction(option: String) {
         #expect(throws: (any Error).self) {
-            try LatchdCommand.parse(["--config", "x", "--check", "--bootstrap"])
+            try LatchdCommand.parse(["--config", "x", option, "--bootstrap"])
         }
     }
 

@@ -174,6 +174,23 @@ struct HandshakeTests {
         #expect(objection?.hasPrefix("node 1 cannot reach this node at 127.0.0.1:7301") == true)
     }
 
+    @Test("a Welcome must come from the dialled server, answer our Hello and choose our protocol")
+    func wrongWelcome() {
+        let rules = HandshakeRules(
+            protocolVersions: 1...1, clusterID: 0xC1, clusterName: "test", serverID: ServerID(1),
+            memberDigest: digestOfMembers, linkTimeoutMilliseconds: 100)
+        let rows: [(UInt16, UInt16, UInt64, String?)] = [
+            (1, 2, 7, nil), (1, 3, 7, "server 3 answers at the address of server 2"),
+            (1, 2, 6, "the Welcome answers another Hello than ours"),
+            (2, 2, 7, "server 2 chose peer protocol 2, server 1 speaks 1...1"),
+        ]
+        for (chosen, sender, echo, objection) in rows {
+            let welcome = Welcome(
+                protocolVersion: chosen, sender: ServerID(sender), echoedNonce: echo, nonce: 8)
+            #expect(rules.objection(to: welcome, from: ServerID(2), nonce: 7) == objection)
+        }
+    }
+
     @Test("the highest common version is chosen")
     func version() throws {
         var rules = HandshakeRules(

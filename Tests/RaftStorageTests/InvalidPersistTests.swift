@@ -13,6 +13,8 @@ struct InvalidPersistTests {
         ("a gap inside", persist(2) { $0.append = [entry(11), entry(13)] }),
         ("an entry of a later term", persist(2) { $0.append = [entry(11, term: 6)] }),
         ("a purge without a snapshot (B33)", persist(2) { $0.purgeThrough = LogIndex(7) }),
+        ("a snapshot of a later term", persist(2) { $0.snapshot = snapshot(7, term: 6) }),
+        ("an entry at an absurd index", persist(2) { $0.append = [entry(.max)] }),
         ("an older snapshot", persist(2) { $0.snapshot = snapshot(4) }),
         ("a snapshot beyond the log that keeps it", persist(2) { $0.snapshot = snapshot(20) }),
         ("cutting into the snapshot", persist(2) { $0.truncateFrom = LogIndex(5) }),

@@ -337,6 +337,29 @@ struct RefusalTests {
         try edit(directory, sql)
         let failure = try #require(refusal(directory))
         #expect(isExpected(failure), "\(sql): \(failure)")
+        #expect(failure.description.contains(directory.database), "\(failure)")
+    }
+
+    @Test(
+        "a row of another database is refused, although its checksum fits",
+        arguments: [
+            ("log", 3, 6, "entry 4 has term"), ("log", 2, 6, "but the snapshot there"),
+            ("snapshot", 1, 7, "but the state row says"), ("state", 1, 0, "does not know"),
+        ] as [(String, UInt64, UInt64, String)])
+    func foreignRow(table: String, term: UInt64, snapshotIndex: UInt64, reason: String) throws {
+        var step = firstStep(vote(3), entries(1...10, term: term))
+        if snapshotIndex > 0 { step.snapshot = snapshot(snapshotIndex, term: term) }
+        let directory = try prepared()
+        let other = try prepared([step])
+        defer { withExtendedLifetime(other) {} }
+        try edit(
+            directory,
+            """
+            ATTACH '\(other.database)' AS donor; DELETE FROM main.\(table);
+            INSERT INTO main.\(table) SELECT * FROM donor.\(table)
+            """)
+        let failure = try #require(refusal(directory))
+        #expect(failure.description.contains(reason), "\(failure)")
     }
 
     @Test("a missing run in the middle of the log is a gap")

@@ -28,6 +28,7 @@ struct RequestFormTests {
             (request("GET http://node:7501/readyz HTTP/1.1", close), [200]),
             (request("GET http://node:7501 HTTP/1.1", close), [200]),
             (request("GET /api/node HTTP/1.1", close), [200]),
+            (request("GET /nothing HTTP/1.1", close), [404]),
             (request(get, cookie, close), [200]),
             (request(get, cookie + cookie, close), [400]),
             (request("POST /readyz HTTP/1.1", "Content-Length: 0"), [405]),

@@ -153,6 +153,45 @@ struct SnapshotTests {
         #expect(server.wait(milliseconds: 100).chunks.map(\.offset) == [10])
     }
 
+    @Test("a transfer ignores stray answers, and a newer snapshot follows it")
+    func compactedDuringTransfer() throws {
+        var server = try TestServer.leader(term: 3, terms: [1, 1, 2], settings: Self.settings())
+        func compact(through index: UInt64) {
+            server.persisted()
+            server.acknowledge(through: index, from: TestServer.three)
+            let position = LogPosition(index: LogIndex(index), term: Term(3))
+            server.step(.snapshotTaken(MachineImage(after: position, data: Self.data)))
+            server.persisted()
+        }
+        func answer(_ index: UInt64, _ result: InstallSnapshotReply.Result) -> [LogIndex] {
+            let reply = InstallSnapshotReply(lastIncludedIndex: LogIndex(index), result: result)
+            return server.receive(.installSnapshotReply(reply), term: 3).chunks
+                .map(\.lastIncludedIndex)
+        }
+        compact(through: 4)
+        let mismatch = AppendEntriesReply(
+            result: .mismatch(rejectedPrevLogIndex: LogIndex(3), hintIndex: .zero, hintTerm: .zero),
+            readRound: 0)
+        server.receive(.appendEntriesReply(mismatch), term: 3)
+        #expect(answer(3, .expecting(offset: 40)).isEmpty)
+        #expect(answer(4, .expecting(offset: 101)).isEmpty)
+        #expect(answer(4, .expecting(offset: 40)) == [LogIndex(4)])
+        server.propose([1])
+        compact(through: 5)
+        #expect(answer(4, .installed(matchIndex: LogIndex(4))) == [LogIndex(5)])
+    }
+
+    @Test("an append that begins inside the snapshot adds only the entries after it")
+    func appendAcrossSnapshot() throws {
+        var server = try TestServer.follower(term: 3)
+        server.receive(Self.chunk(0..<100), term: 3)
+        server.persisted()
+        let append = AppendEntries.entries([2, 2, 3], after: 3, term: 2)
+        let effects = server.receive(.appendEntries(append), term: 3)
+        #expect(effects.persist?.append.map(\.index) == [LogIndex(6)])
+        #expect(effects.persist?.truncateFrom == nil)
+    }
+
     @Test("appends are small, and a probe is repeated without its entries")
     func thinLink() throws {
         var server = try TestServer.servingLeader()
