@@ -202,6 +202,36 @@ def test_age(programs, stack, tmp_path):
     assert not growing
 
 
+def use_once(nodes: Latchd, numbers: range) -> None:
+    """Takes these latches in groups of 64, and frees them."""
+    def take(at: int) -> None:
+        first, *also = ({"namespace": "default", "name": f"once-{number}"} for number in numbers[at:at + 64])
+        wish = {"leaseId": lease, "requestId": at + 1, "latch": first, "also": also, "participant": "p"}
+        assert nodes.read("LatchService/PollAcquire", acquire=wish)["fencingToken"]
+
+    lease = nodes.read("LatchService/GrantLease", ttlMs=3_600_000)["leaseId"]
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(take, range(0, len(numbers), 64)))
+    nodes.read("LatchService/RevokeLease", leaseId=lease)
+
+
+@pytest.mark.full
+def test_a_full_node_forgets_old_names_and_frees_their_memory(programs, stack):
+    """Nobody deletes a name here. Once the node is full, each third of the series replaces all its latches."""
+    nodes = stack.enter_context(Latchd(programs, 1))
+    most = nodes.total([1], "latchd_latches_limit")
+    step, sizes = most // 100, []
+    for first in range(0, 4 * most, step):
+        use_once(nodes, range(first, first + step))
+        assert nodes.total([1], "latchd_latches ") == min(first + step, most)
+        sizes += nodes.megabytes()
+    full = sizes[most // step:]
+    print("\nMB of the full node:", *map(round, thirds(full)))
+    assert not nodes.queues("once-0")
+    assert nodes.queues(f"once-{3 * most}")
+    assert is_level("memory MB", full)
+
+
 @pytest.mark.parametrize("kind", NOISE)
 def test_verdict(kind):
     assert not is_level(kind, [50 + n / 2 for n in range(90)])
