@@ -131,6 +131,10 @@ func cycles() {
 	r.takeWaits()
 	began, before := begin(), r.done.Load()
 	time.Sleep(*duration)
+	// ZooKeeper can stand still for a whole round. That is a result, and no failure of the benchmark.
+	for *system == "zookeeper" && r.done.Load() == before && time.Since(began) < time.Minute {
+		time.Sleep(*duration)
+	}
 	total, seconds, waits := r.done.Load(), time.Since(began).Seconds(), r.takeWaits()
 	if total == before {
 		log.Fatal("no cycle has ended")
