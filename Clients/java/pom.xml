@@ -47,6 +47,8 @@
           <showWarnings>true</showWarnings>
           <compilerArgs>
             <arg>-Xlint:all,-path,-classfile</arg>
+            <!-- The message of a loss must link nothing. See Threads.outlastFullHeap. -->
+            <arg>-XDstringConcat=inline</arg>
           </compilerArgs>
         </configuration>
       </plugin>

@@ -10,6 +10,7 @@ import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 import latchd.LatchException.Kind;
 
 /**
@@ -37,6 +38,10 @@ public final class LeaderLatch implements Closeable {
     private final Set<LeaderLatchListener> listeners = new HashSet<>();
     private final Workers workers = new Workers();
     private final Changes changes = new Changes();
+    /** These are made early, for the reason given at {@link Threads#outlastFullHeap}. */
+    private final Threads.Task ending = this::endAfterFailure;
+    private final BooleanSupplier follows = () -> !isLeader();
+    private Throwable fatal;
     private volatile boolean finished;
     /** What the blocks of this term have done. */
     private boolean hasSucceeded;
@@ -260,27 +265,32 @@ public final class LeaderLatch implements Closeable {
         return all;
     }
 
-    private void run() {
+    private void run() throws InterruptedException {
         try {
             Threads.outlastFullHeap(this::serveTerms);
         } catch (InterruptedException | RuntimeException | Error failure) {
-            synchronized (monitor) {
-                boolean isNews = end == null && !client.threads.isClosed();
-                // The close ends this thread with an interrupt, and stays the cause.
-                if (end == null) {
-                    end = failure instanceof RuntimeException known ? known : new IllegalStateException(failure);
-                }
-                if (grant != null) {
-                    // The work may still run, so the latch passes on only after a TTL.
-                    grant.place.lose("failed", "the thread of the election has failed");
-                }
-                if (isNews) {
-                    client.threads.warn("the election for " + request + " has ended: " + failure.getMessage());
-                }
-            }
+            fatal = failure;
+            Threads.outlastFullHeap(ending);
         } finally {
             finished = true;
             changes.announce();
+        }
+    }
+
+    private void endAfterFailure() {
+        synchronized (monitor) {
+            boolean isNews = end == null && !client.threads.isClosed();
+            // The close ends this thread with an interrupt, and stays the cause.
+            if (end == null) {
+                end = fatal instanceof RuntimeException known ? known : new IllegalStateException(fatal);
+            }
+            if (grant != null) {
+                // The work may still run, so the latch passes on only after a TTL.
+                grant.place.lose("failed", "the thread of the election has failed");
+            }
+            if (isNews) {
+                client.threads.warn("the election for " + request + " has ended: " + fatal.getMessage());
+            }
         }
     }
 
@@ -373,7 +383,7 @@ public final class LeaderLatch implements Closeable {
 
     private void awaitEndOfWork() throws InterruptedException {
         changes.announce();
-        while (!changes.await(() -> !isLeader(), 1000, Clock.now() + 1000)) {
+        while (!changes.await(follows, 1000, Clock.now() + 1000)) {
             workers.told.stream().filter(thread -> !thread.isAlive()).forEach(workers::forget);
         }
         if (!changes.await(this::hasWorkEnded, 50, Clock.now() + 10_000)) {
@@ -404,6 +414,20 @@ public final class LeaderLatch implements Closeable {
     private void tell(LeaderLatchListener listener) {
         Place place = grant.place;
         CountDownLatch returned = new CountDownLatch(1);
+        // All that stops the work is linked before the work begins.
+        Threads.Task awaitReturn = returned::await;
+        Threads.Task awaitEnd = () -> {
+            changes.await(follows, 1000, Clock.NEVER);
+            returned.await(100, TimeUnit.MILLISECONDS);
+        };
+        Threads.Task tellEnd = () -> {
+            Threads.outlastFullHeap(awaitEnd);
+            if (returned.getCount() > 0) {
+                listener.notLeader();
+                Threads.uninterruptibly(awaitReturn);
+            }
+            listener.notLeader();
+        };
         callListener(() -> {
             try {
                 listener.isLeader();
@@ -414,14 +438,7 @@ public final class LeaderLatch implements Closeable {
                 returned.countDown();
             }
         });
-        callListener(() -> {
-            Threads.outlastFullHeap(() -> changes.await(() -> !isLeader(), 1000, Clock.NEVER));
-            if (!returned.await(100, TimeUnit.MILLISECONDS)) {
-                listener.notLeader();
-                Threads.uninterruptibly(returned::await);
-            }
-            listener.notLeader();
-        });
+        callListener(tellEnd);
     }
 
     private void callListener(Threads.Task call) {

@@ -43,6 +43,11 @@ final class Place {
     private boolean sending;
     private boolean hasWarned;
 
+    static {
+        // This links the lambdas that the message of a loss needs.
+        Request.of("latch", Options.defaults()).toString();
+    }
+
     Place(Lease lease, long id, Request request) {
         this.lease = lease;
         this.id = id;
@@ -222,6 +227,9 @@ final class Place {
                     lose("deadline", "no renewal was confirmed in time");
                 }
             }
+            if (loss != null) {
+                lost.set(false); // Starts the actions that have met a full heap.
+            }
             return loss;
         }
     }
@@ -241,8 +249,9 @@ final class Place {
             if (loss != null) {
                 return;
             }
+            long time = "deadline".equals(reason) ? deadline : Clock.now();
             loss = new LatchException(Kind.LOST, reason, request + " is lost (" + reason + "): " + text, rejoinAfter);
-            lostAt = loss.is("deadline") ? deadline : Clock.now();
+            lostAt = time;
             lost.set(true);
             if (begun && !(elected && loss.is("closed"))) {
                 threads.warn(loss.getMessage());

@@ -11,9 +11,10 @@ import java.util.concurrent.TimeUnit;
 public final class Signal {
     private final Threads threads;
     private final Runnable readClock;
-    private final List<Runnable> actions = new ArrayList<>();
+    private final List<Threads.Task> actions = new ArrayList<>();
     private volatile CountDownLatch state = new CountDownLatch(1);
     private boolean fired;
+    private int started;
 
     Signal(Threads threads, Runnable readClock) {
         this.threads = threads;
@@ -37,23 +38,30 @@ public final class Signal {
 
     /** Runs the action whenever the signal is set, and at once if it is set now. Each action gets its own thread. */
     public synchronized void onSet(Runnable action) {
-        actions.add(Objects.requireNonNull(action));
-        if (fired) {
-            threads.start(action::run);
-        }
+        actions.add(Objects.requireNonNull(action)::run);
+        startActions();
     }
 
     synchronized void set(boolean runsActions) {
         state.countDown();
-        if (runsActions && !fired) {
-            fired = true;
-            actions.forEach(action -> threads.start(action::run));
+        fired |= runsActions;
+        try {
+            startActions();
+        } catch (OutOfMemoryError full) {
+            // The lease sets the signal again. Its other signals must not wait for that.
+        }
+    }
+
+    synchronized void startActions() {
+        for (; fired && started < actions.size(); started++) {
+            threads.start(actions.get(started));
         }
     }
 
     synchronized void clear() {
         if (fired) {
             fired = false;
+            started = 0;
             state = new CountDownLatch(1);
         }
     }

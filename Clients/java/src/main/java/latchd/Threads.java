@@ -79,7 +79,13 @@ final class Threads {
     }
 
     void warn(String message, Throwable cause) {
-        log.execute(() -> System.getLogger("latchd").log(System.Logger.Level.WARNING, message, cause));
+        // This is no lambda, because a loss may be its first use.
+        log.execute(new Runnable() {
+            @Override
+            public void run() {
+                System.getLogger("latchd").log(System.Logger.Level.WARNING, message, cause);
+            }
+        });
     }
 
     /** Logging frameworks close their handlers in shutdown hooks of their own. */
@@ -119,7 +125,12 @@ final class Threads {
         }
     }
 
-    /** Repeats the task while the heap is full. That hits any thread, and passes when the greedy one has failed. */
+    /**
+     * Repeats the task while the heap is full. That hits any thread, and passes when the greedy one has failed.
+     *
+     * <p>A lambda or a class whose first use meets a full heap may fail for ever, and then this method throws. So the
+     * code that tells a loss must not be the first to use a lambda, not even one inside the JDK.
+     */
     static void outlastFullHeap(Task task) throws InterruptedException {
         while (true) {
             try {

@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.OutputStream;
+import java.io.PrintStream;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
@@ -12,6 +14,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -55,6 +58,7 @@ class HostTest extends Fixture {
 
     private String runToItsEnd(Class<?> main, int status) throws Exception {
         Process program = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1",
+            "-Djava.lang.invoke.MethodHandle.TRACE_METHOD_LINKAGE=" + (main == UnlinkedJob.class),
             "-Xmx16m", "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"), main.getName(),
             NODE.endpoint(), name).redirectErrorStream(true).start();
         try {
@@ -242,6 +246,62 @@ class HostTest extends Fixture {
         assertThrows(InternalError.class, () -> Threads.outlastFullHeap(() -> {
             throw new InternalError();
         }));
+    }
+
+    @Test
+    void aLossIsToldAlthoughEachNewLambdaFailsForEver() throws Exception {
+        runToItsEnd(UnlinkedJob.class, 0);
+    }
+
+    /** The JVM traces each call site before it links it. An error from there stays, like one from a full heap. */
+    static final class UnlinkedJob {
+        public static void main(String[] arguments) throws Exception {
+            AtomicBoolean isFull = new AtomicBoolean();
+            System.setOut(new PrintStream(OutputStream.nullOutputStream()) {
+                @Override
+                public void println(String line) {
+                    if (isFull.get() && line.startsWith("linkCallSite")) {
+                        throw new BootstrapMethodError(line);
+                    }
+                }
+            });
+            LatchClient client = at(arguments[0]).build();
+            Semaphore told = new Semaphore(0);
+            Semaphore mayReturn = new Semaphore(0);
+            LeaderLatch election = new LeaderLatch(client, arguments[1], LONG);
+            election.addListener(new ElectionTest.Listener(mayReturn::acquireUninterruptibly, told::release));
+            election.start();
+            Grant grant = election.await();
+            grant.lost().onSet(told::release);
+            assertThrows(BootstrapMethodError.class, () -> {
+                isFull.set(true);
+                spawn(() -> null);
+            });
+            grant.place.lose("evicted", "the cluster has ended the grant");
+            told.acquire(2);
+            mayReturn.release();
+            told.acquire();
+        }
+    }
+
+    @Test
+    void anActionThatCannotStartAtTheLossStartsLater() throws Exception {
+        Grant grant = client.acquire(name, LONG);
+        Semaphore told = new Semaphore(0);
+        Thread caller = Thread.currentThread();
+        ThreadFactory usual = client.threads.tasks.getThreadFactory();
+        client.threads.tasks.setThreadFactory(work -> {
+            if (Thread.currentThread() == caller) {
+                throw new OutOfMemoryError();
+            }
+            return usual.newThread(work);
+        });
+        // Below this size, the pool uses no idle thread.
+        client.threads.tasks.setCorePoolSize(1000);
+        grant.lost().onSet(told::release);
+        Threads.outlastFullHeap(() -> grant.place.lose("evicted", "the cluster has ended the grant"));
+        told.acquire();
+        client.threads.tasks.setThreadFactory(usual);
     }
 
     @Test
