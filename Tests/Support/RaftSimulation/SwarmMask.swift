@@ -1,4 +1,5 @@
 import LatchMachine
+import LatchNode
 import RaftCore
 
 /// The conditions to leave out of a seed's run, to find the smallest run that still fails.
