@@ -103,14 +103,31 @@ final class Lease {
 
     /** A lease needs all its threads. If an Error ends one, as at a limit of threads, a new lease must follow. */
     private void start(Threads.Task task) {
+        Threads.Task ending = this::completeEnd;
         client.threads.start(() -> {
             try {
                 task.run();
             } finally {
-                end("failed", "a thread of the lease has failed");
-                granted.completeExceptionally(end);
+                Threads.outlastFullHeap(ending);
             }
         });
+    }
+
+    /** A full heap may have cut the end short, and no tick follows. */
+    private synchronized void completeEnd() {
+        end("failed", "a thread of the lease has failed");
+        granted.completeExceptionally(end);
+        endPlaces();
+        for (Place place : places) {
+            place.lost.startActions();
+        }
+    }
+
+    /** This has no lambda, for the reason given at {@link Threads#outlastFullHeap}. */
+    private void endPlaces() {
+        for (Place place : List.copyOf(places)) {
+            place.endWithLease(end.reason(), end.getMessage());
+        }
     }
 
     /** Gets the lease, and renews it until it is over. */
@@ -274,7 +291,7 @@ final class Lease {
     synchronized void end(String reason, String text) {
         if (!isOver()) {
             end = new LatchException(Kind.LOST, reason, text);
-            List.copyOf(places).forEach(place -> place.endWithLease(reason, text));
+            endPlaces();
             renewSoon();
             notifyAll();
             progress.announce();

@@ -273,12 +273,14 @@ class HostTest extends Fixture {
             election.start();
             Grant grant = election.await();
             grant.lost().onSet(told::release);
+            client.acquire(arguments[1] + "-other", LONG).lost().onSet(told::release);
             assertThrows(BootstrapMethodError.class, () -> {
                 isFull.set(true);
                 spawn(() -> null);
             });
-            grant.place.lose("evicted", "the cluster has ended the grant");
-            told.acquire(2);
+            // The first renewal needs new lambdas, so its thread fails.
+            grant.place.lease.renewSoon();
+            told.acquire(3);
             mayReturn.release();
             told.acquire();
         }
