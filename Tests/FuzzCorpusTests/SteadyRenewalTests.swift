@@ -1,5 +1,6 @@
 import LatchAPI
 import LatchNode
+import SwiftProtobuf
 import Testing
 
 @Suite("The field steady on its way to the node")
