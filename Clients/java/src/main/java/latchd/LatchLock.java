@@ -81,7 +81,13 @@ public final class LatchLock implements Lock {
             return;
         }
         try {
-            owners.put(Thread.currentThread(), new Entry(acquisition.run(), 1));
+            Grant grant = acquisition.run();
+            try {
+                owners.put(Thread.currentThread(), new Entry(grant, 1));
+            } catch (OutOfMemoryError full) {
+                grant.place.giveUp();
+                throw full;
+            }
         } catch (LatchException failure) {
             if (wait == Clock.NEVER || failure.kind() != Kind.BUSY && failure.kind() != Kind.SKIPPED) {
                 throw failure;

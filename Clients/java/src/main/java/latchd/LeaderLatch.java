@@ -10,6 +10,7 @@ import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 import latchd.LatchException.Kind;
 
@@ -428,7 +429,14 @@ public final class LeaderLatch implements Closeable {
             }
             listener.notLeader();
         };
+        AtomicBoolean canTellEnd = new AtomicBoolean();
         callListener(() -> {
+            // The caller holds the monitor until it has tried to start both threads.
+            synchronized (monitor) {
+                if (!canTellEnd.get()) {
+                    return;
+                }
+            }
             try {
                 listener.isLeader();
             } catch (Throwable failure) {
@@ -439,6 +447,7 @@ public final class LeaderLatch implements Closeable {
             }
         });
         callListener(tellEnd);
+        canTellEnd.set(true);
     }
 
     private void callListener(Threads.Task call) {

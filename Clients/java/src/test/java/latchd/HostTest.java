@@ -12,7 +12,9 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadFactory;
@@ -416,6 +418,47 @@ class HostTest extends Fixture {
                 until(first::isDone);
                 scarce.acquire(name, LONG.shared()).close();
             }
+        }
+    }
+
+    @Test
+    void aListenerBeginsNoWorkWhoseEndHasNoThread() throws Exception {
+        // A listener needs two threads, so one of these limits falls between them.
+        for (int most : List.of(20, 21)) {
+            Set<Object> working = ConcurrentHashMap.newKeySet();
+            CompletableFuture<Void> mayReturn = new CompletableFuture<>();
+            try (LatchClient scarce = at(NODE.endpoint()).build();
+                LeaderLatch election = new LeaderLatch(scarce, name + most, LONG)) {
+                election.start();
+                election.await();
+                ThreadFactory usual = scarce.threads.tasks.getThreadFactory();
+                Thread caller = Thread.currentThread();
+                scarce.threads.tasks.setThreadFactory(work -> {
+                    if (Thread.currentThread() == caller && scarce.threads.tasks.getPoolSize() >= most) {
+                        throw new Error("unable to create native thread");
+                    }
+                    return usual.newThread(work);
+                });
+                assertThrows(Error.class, () -> {
+                    for (int count = 0; count < most; count++) {
+                        election.addListener(new LeaderLatchListener() {
+                            @Override
+                            public void isLeader() {
+                                working.add(this);
+                                mayReturn.join();
+                            }
+
+                            @Override
+                            public void notLeader() {
+                                working.remove(this);
+                            }
+                        });
+                    }
+                });
+                scarce.threads.tasks.setThreadFactory(usual);
+                mayReturn.complete(null);
+            }
+            assertEquals(Set.of(), working);
         }
     }
 
