@@ -26,6 +26,8 @@ final class Route {
     volatile boolean isBusy;
     /** Whether the newest try belongs to another lane than the renewals. */
     volatile boolean isLent;
+    /** Whether the newest try has opened the connection. */
+    volatile boolean isNew;
     /** Far in the past unless the connection is open and has had an answer. */
     volatile long answeredAt = -Clock.NEVER;
     private final String cluster;
@@ -49,6 +51,7 @@ final class Route {
             + "\r\ncontent-length: " + body.getBytes(UTF_8).length + "\r\n\r\n" + body).getBytes(UTF_8);
         long sentAt = Clock.now();
         isBusy = true;
+        isNew = answeredAt < 0;
         // A larger request may block the writer.
         if (answeredAt >= 0 && lane != null && lane != Routes.Lane.RENEWAL && request.length < 4096) {
             exchange(request, sentAt, 50, replies);

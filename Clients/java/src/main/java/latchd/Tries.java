@@ -183,7 +183,10 @@ class Tries {
 
     private void follow(Route winner) {
         if (open.get(winner) > standingTry && !isOnlyBusy()) {
-            routes.turns.won();
+            // The win of a spare does not show that handshakes help.
+            if (winner.isNew) {
+                routes.turns.won();
+            }
             routes.adopt(lane, moves, winner);
         } else if (lane == Lane.RENEWAL) {
             routes.giveUpLent();

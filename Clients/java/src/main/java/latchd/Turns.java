@@ -14,7 +14,7 @@ final class Turns {
     private static final long LONGEST = 400;
     private static final Map<Set<String>, Turns> CLUSTERS = new ConcurrentHashMap<>();
 
-    /** The further tries since one has won. */
+    /** The new connections since one has won. */
     private long inVain;
     private long takenAt;
 

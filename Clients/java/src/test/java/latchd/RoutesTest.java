@@ -2,6 +2,7 @@ package latchd;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -40,6 +41,45 @@ class RoutesTest {
         }
     }
 
+    @Test
+    void onlyTheWinOfANewConnectionLetsACrowdDialFreely() throws Exception {
+        Threads threads = new Threads();
+        try (ServerSocket balancer = new ServerSocket(0, 1000, InetAddress.getByName("127.0.0.1"))) {
+            balancer.setSoTimeout(PATIENCE);
+            Routes routes = new Routes(List.of("127.0.0.1:" + balancer.getLocalPort()), new Tls(null), null, threads);
+            routes.setUser(this, true);
+            try (Socket open = renew(routes, balancer)) {
+                long now = Clock.now();
+                assertTrue(routes.turns.take(0, now));
+                FutureTask<Route.Reply> call = start(routes, Lane.CALL, "Get", 10);
+                answer(open, "/Get ");
+                call.get();
+                assertFalse(routes.turns.take(0, now));
+
+                // The standing try meets the open connection, which is silent now.
+                FutureTask<Route.Reply> renewal = start(routes, Lane.RENEWAL, "Renew", 10);
+                Socket next = balancer.accept();
+                while (!answer(next, "/Renew ")) {
+                    next = balancer.accept();
+                }
+                renewal.get();
+                next.close();
+                assertTrue(routes.turns.take(0, now));
+            }
+        } finally {
+            threads.close();
+        }
+    }
+
+    private static boolean answer(Socket socket, String method) throws IOException {
+        if (!request(socket).contains(method)) {
+            socket.close();
+            return false;
+        }
+        socket.getOutputStream().write("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}".getBytes(UTF_8));
+        return true;
+    }
+
     private FutureTask<Route.Reply> start(Routes routes, Lane lane, String method, long pause) {
         Tries tries = new Tries(routes, lane, new Route.Call(method, new Json(), "")) {
             @Override
@@ -63,11 +103,9 @@ class RoutesTest {
     private Socket renew(Routes routes, ServerSocket balancer) throws Exception {
         FutureTask<Route.Reply> renewal = start(routes, Lane.RENEWAL, "Renew", PATIENCE);
         Socket socket = balancer.accept();
-        while (!request(socket).contains("/Renew ")) {
-            socket.close();
+        while (!answer(socket, "/Renew ")) {
             socket = balancer.accept();
         }
-        socket.getOutputStream().write("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}".getBytes(UTF_8));
         renewal.get();
         return socket;
     }
