@@ -55,6 +55,7 @@ test-all: setup ## Also all other tests with real nodes and all libraries, in th
 
 verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds, the model, the budget; edits nothing
 	@$(SETUP_ALL)
+	@.ci/setup verify
 	@.ci/setup counts
 	@.ci/setup model
 	@LATCH_LONG=1 .ci/test verify $(TEST_FLAGS)
