@@ -9,7 +9,7 @@ extension ByteBuffer {
     ///   do not change then.
     package mutating func writeFrame(
         _ type: FrameType, seal: inout FrameSeal, limit: Int = .max,
-        body: (inout ByteBuffer) -> Void = { _ in }
+        body: (inout ByteBuffer) -> Void
     ) -> Int? {
         let start = writerIndex
         writeInteger(UInt32(0))

@@ -82,6 +82,10 @@ final class EtcdStage {
         guard let method = methods.serving("/\(package).\(path)") else {
             preconditionFailure("the port has no method \(path)")
         }
+        return open(method, as: caller, needsLeader: needsLeader)
+    }
+
+    func open(_ method: Method, as caller: Caller, needsLeader: Bool = false) -> EtcdCall {
         let call = connection.stageCall(of: method, as: caller, needsLeader: needsLeader)
         let opened = EtcdCall(call, connection, loop)
         calls.append(opened)

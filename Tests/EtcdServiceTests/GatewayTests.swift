@@ -210,6 +210,8 @@ struct GatewayTests {
         let leader = #"{"leader":{"name":"YQ==","key":"YS8y","lease":2,"rev":\#(revision)}"#
         #expect(ask("proclaim", leader + #","value":"bmV3"}"#).statuses == [200])
         #expect(ask("leader", #"{"name":"YQ=="}"#).contains(#""value":"bmV3""#))
+        let observe = PlainConnection.post("election/observe", #"{"name":"YQ=="}"#)
+        #expect(try PlainConnection(stage).send(observe).contains(#""value":"bmV3""#))
         #expect(ask("resign", leader + "}").statuses == [200])
         #expect(try queue().isEmpty)
     }
@@ -218,7 +220,7 @@ struct GatewayTests {
         "other paths, a wrong method and a wrong timeout each have their status",
         arguments: [
             ("/v3/maintenance/status", "1S", 200), ("/v3/maintenance/status", "soon", 400),
-            ("/v2/keys", "1S", 404), ("/version", "1S", 405),
+            ("/v2/keys", "1S", 404), ("/version", "1S", 405), ("/v3/auth/user/add", "1S", 501),
         ] as [(String, String, Int)])
     func paths(path: String, timeout: String, status: Int) {
         let head = "POST \(path) HTTP/1.1\r\nHost: a\r\nGrpc-Timeout: \(timeout)\r\n"
@@ -261,6 +263,14 @@ struct GatewayTests {
         stage.pass(milliseconds: 400)
         #expect(client.read().statuses == [503] && !client.channel.isActive)
         #expect(try queue() == ["a/1"])
+    }
+
+    @Test("a stopping node sends a new waiter to another one")
+    func turnedAway() throws {
+        _ = stage.service.retire(within: .seconds(1))
+        let answer = client.send(PlainConnection.post("lock/lock", lock))
+        #expect(answer.statuses == [503] && answer.contains("the call had no effect"))
+        #expect(try queue().isEmpty)
     }
 
     @Test("a node without a leader is not healthy")

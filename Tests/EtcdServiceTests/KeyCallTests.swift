@@ -233,6 +233,16 @@ struct KeyCallTests {
         #expect(try stage.keys() == [])
     }
 
+    @Test("a key is refused if another API has made its latch")
+    func latchTaken() throws {
+        let stage = try EtcdStage()
+        let name = PrimitiveName(namespace: PrimitiveName.keyNamespace, name: "old")
+        stage.apply(.openSession(name, timeoutMilliseconds: 60_000))
+        try stage.grant(1)
+        let end = try #require(stage.end(of: "KV/Put", putRequest("old/1", lease: 1)))
+        #expect(end.hasPrefix(#"9 latchd: a client of another API has made the latch "old" "#))
+    }
+
     @Test("without a leader, hasleader ends calls only after long; no keep-alive is answered")
     func noLeader() throws {
         let stage = try EtcdStage(members: 3)
@@ -244,6 +254,7 @@ struct KeyCallTests {
         stage.pass(milliseconds: 1_500)
         #expect(strict.end == nil)
         #expect(stage.open("KV/Range", needsLeader: true).send(rangeRequest("a")).end == noLeader)
+        #expect(stage.open("Watch/Watch", needsLeader: true).end == noLeader)
         stage.pass(milliseconds: 5_000)
         #expect(strict.end == noLeader)
         #expect(try patient.lines() == ["0: created"] && patient.end == nil)

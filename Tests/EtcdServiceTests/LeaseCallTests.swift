@@ -152,6 +152,30 @@ struct LeaseCallTests {
         #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self).map(\.id) == Array(1...50))
     }
 
+    @Test("a keep-alive whose time runs out behind an earlier one is renewed again")
+    func spentInLine() throws {
+        let stage = try olderStage()
+        for id: Int64 in [2, 3] { try stage.grant(id, ttl: id) }
+        stage.disk.isBusy = true
+        let stream = stage.open("Lease/LeaseKeepAlive")
+        for id: Int64 in [2, 3] { stream.send(renewal(of: id), waits: false) }
+        // Lease 2 needs a second renewal, and lease 3 waits for it with one second.
+        stall(stage, milliseconds: 1_600)
+        stage.pass(milliseconds: 300)
+        stage.disk.isBusy = false
+        stage.pass(milliseconds: 150)
+        #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self).map(\.ttl) == [2, 3])
+    }
+
+    @Test("a late grant fails if nothing is left of its renewal either")
+    func spentGrant() throws {
+        let stage = try olderStage()
+        stage.disk.isBusy = true
+        let call = stage.open("Lease/LeaseGrant").send(grantRequest(ttl: 2))
+        for _ in 0..<2 { stall(stage, milliseconds: 1_600) }
+        #expect(call.end == "14 etcdserver: request timed out")
+    }
+
     @Test("a late grant is answered even if its renewal fails")
     func lateGrantWithoutRenewal() throws {
         let stage = try olderStage()

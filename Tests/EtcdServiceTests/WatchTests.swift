@@ -20,6 +20,7 @@ struct WatchTests {
         for request in [
             watchRequest("a"), watchRequest("a", from: past) { $0.watchID = 1 },
             watchRequest("a") { $0.watchID = 1 }, watchRequest("b", "a"),
+            watchRequest(String(repeating: "a", count: 1_025)),
             watchRequest("a", "b") { $0.filters = [.noput] },
         ] { stream.send(request, waits: false) }
         stream.halfClose()
@@ -29,7 +30,8 @@ struct WatchTests {
             lines.filter { $0.contains("created") } == [
                 "0: created", "1: created",
                 "-1: created canceled mvcc: duplicate watch ID provided on the WatchStream",
-                "-1: created canceled mvcc: watcher range is empty", "2: created",
+                "-1: created canceled mvcc: watcher range is empty",
+                "-1: created canceled etcdserver: request is too large", "2: created",
             ])
         let second = try stage.put("ab")
         try stage.revoke(1)

@@ -124,6 +124,42 @@ struct AtomixRefusalTests {
         }
     }
 
+    @Test("a keep-alive names at most 256 streams", arguments: [256, 257])
+    func streams(count: Int) throws {
+        var request = Atomix_Leader_KeepAliveRequest()
+        request.header = Self.header("demo")
+        request.header.streams = Array(repeating: Atomix_Headers_StreamHeader(), count: count)
+        let stage = try ServiceStage(Self.service + "KeepAlive")
+        stage.send(try request.serializedBytes())
+        #expect(stage.takeRequests().count == (count == 256 ? 1 : 0))
+        if count > 256 { try expectRefusal(stage) }
+    }
+
+    @Test(
+        "a stream that would lose an event closes under that event's number (AE8)",
+        arguments: [true, false])
+    func lostEvent(isSlow: Bool) throws {
+        let stage = try ServiceStage(Self.service + "Events")
+        stage.send(try Self.request(Self.header("demo")))
+        let sink = try #require(stage.takeRequests().first?.caller as? EventsStream)
+        if isSlow {
+            var unread = Atomix_Leader_EventResponse()
+            unread.header.leader = String(repeating: "x", count: 1 << 20)
+            let bytes: [UInt8] = try unread.serializedBytes()
+            stage.call.send(FramedMessage(prefixing: bytes))
+            sink.deliver(
+                Frame(responseID: 5, index: 9, content: .changed(ClusterAnswer.view.state)))
+            // The node must forget the stream.
+            #expect(stage.takeRequests().count == 1)
+        } else {
+            sink.abandon(.lagged(after: 4, index: 9))
+        }
+        let (headers, trailers) = try headers(stage)
+        #expect(headers.last?.type == .closeStream && headers.last?.responseID == 5)
+        #expect(trailers["grpc-status"] == "0")
+        #expect(trailers["latchd-reason"] == (isSlow ? "overloaded" : "gap"))
+    }
+
     @Test("a request over 4 MiB is refused from its first bytes, and uses up its id (AQ9, AQ11)")
     func tooLarge() throws {
         for method in ["Latch", "Events"] {

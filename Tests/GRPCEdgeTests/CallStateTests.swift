@@ -56,6 +56,14 @@ struct AnswerStateTests {
         #expect(answer.frame(9) == "last [6, 7]")
     }
 
+    @Test("A long queue keeps its order")
+    func longQueue() {
+        var answer = AnswerState(limit: 100)
+        let bytes: [UInt8] = (0..<3_000).map { (number: Int) in UInt8(number % 251) }
+        for byte in bytes { answer.append([byte]) }
+        #expect(answer.frame(4_000) == "bytes \(bytes)")
+    }
+
     @Test("HTTP/2 is told once that the answer starts, and again only after it had nothing to send")
     func signals() {
         var answer = AnswerState(limit: 100)

@@ -32,12 +32,23 @@ extension GRPCEdgeTests {
             try await withServer {
                 $0.credentials = node
                 $0.servesStrangers = true
+                $0.pingIntervalSeconds = 100_000
             } _: { test in
-                try test.expectServes()
-                let isReported = test.service.events.contains { event in
-                    if case .strangerServed("/t.T/Echo", _, _) = event { true } else { false }
+                let client = try HTTP2Client(port: test.port)
+                try client.expectEcho()
+                // The report is repeated after a day.
+                for (seconds, count) in [(86_399, 1), (1, 2)] {
+                    for shard in test.server.shards.values {
+                        try await shard.loop.submit {
+                            for one in shard.members.values { for _ in 0..<seconds { one.sweep() } }
+                        }.get()
+                    }
+                    try client.expectEcho()
+                    let reports = test.service.events.filter { event in
+                        if case .strangerServed("/t.T/Echo", _, _) = event { true } else { false }
+                    }
+                    #expect(reports.count == count)
                 }
-                #expect(isReported)
             }
         }
 

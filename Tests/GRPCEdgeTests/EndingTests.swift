@@ -93,16 +93,16 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("A server that is stopped while listening fails stays stopped")
-        func stoppedWhileStarting() async throws {
+        @Test("A server that is stopped while it starts stays stopped", arguments: [true, false])
+        func stoppedWhileStarting(isPortTaken: Bool) async throws {
             try await withServer { test in
-                // Listening fails because the port is in use. The loop is busy until the server is
-                // stopped.
+                let port: Int = isPortTaken ? test.port : 0
+                // The loop is busy until the server is stopped.
                 let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
                 let isStopped = DispatchSemaphore(value: 0)
                 group.next().execute { isStopped.wait() }
                 let server = GRPCServer(
-                    methods: [], settings: EdgeSettings(endpoint: .loopback(port: test.port)),
+                    methods: [], settings: EdgeSettings(endpoint: .loopback(port: port)),
                     group: group, onEvent: { _ in })
                 let started = Task { try await server.start() }
                 try eventually("it starts") {
@@ -113,7 +113,11 @@ extension GRPCEdgeTests {
                     server.phase.withLock { if case .stopped = $0 { true } else { false } }
                 }
                 isStopped.signal()
-                await #expect(throws: ListenFailure.self) { try await started.value }
+                if isPortTaken {
+                    await #expect(throws: ListenFailure.self) { try await started.value }
+                } else {
+                    await #expect(throws: AlreadyStarted.self) { try await started.value }
+                }
                 await stopped.value
                 await #expect(throws: AlreadyStarted.self) { try await server.start() }
                 try await group.shutdownGracefully()

@@ -33,6 +33,7 @@ extension GRPCEdgeTests {
                 }
                 #expect(try ask("Echo", "{}") == "200 {}")
                 #expect(try ask("Chat", "{}{}") == "200 {\"result\":{}}\n{\"result\":{}}\n")
+                #expect(try ask("Nothing", "{}").hasPrefix("501 "))
                 #expect(try ask("Fail", "").hasPrefix("400 {\"error\":\"pas élu"))
                 #expect(try ask("Echo", "{}", [("origin", "https://a")]).hasPrefix("403 "))
                 let long = [("a", String(repeating: "a", count: 17_000))]
@@ -70,6 +71,33 @@ extension GRPCEdgeTests {
                 #expect(try client.complete(late, with: [123, 125]).fields[":status"] == "403")
                 try test.sweep()
                 #expect(try client.finish(endless).fields[":status"] == "403")
+            }
+        }
+
+        @Test("A server without the memory for a refusal resets the stream with REFUSED_STREAM")
+        func noMemory() async throws {
+            try await withClient {
+                withGateway(&$0)
+                $0.maximumBufferedRequestBytes = 1 << 10
+            } _: { _, client throws in
+                for _ in 0..<1_024 { _ = client.open("/t.T/Chat") }
+                let id = client.openRaw([(":method", "POST"), (":path", "/json/Nothing")])
+                #expect(try client.finish(id).errorCode == 7)
+            }
+        }
+
+        @Test(
+            "A message or an error that finds no room closes HTTP/1, and cancels the call once",
+            arguments: ["{}{}", "{}[]"])
+        func noRoom(body: String) async throws {
+            try await withServer {
+                withGateway(&$0)
+                $0.maximumBufferedBytesPerConnection = 1
+            } _: { test in
+                let peer = try RawPeer(port: test.port, greets: false)
+                peer.send(post("Chat", length: 4) + Array(body.utf8))
+                try peer.waitForClose()
+                #expect(peer.received.isEmpty && test.service.cancelled == 1)
             }
         }
 

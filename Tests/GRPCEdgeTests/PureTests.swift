@@ -97,6 +97,10 @@ import Testing
         #expect((0..<4).map { _ in mute.sweep() } == [.none, .none, .none, .none])
         #expect(mute.sweep() == .closeUngreeted)
 
+        var unused = Liveness(settings)
+        for _ in 0..<4 { #expect(unused.sweep(isUnused: true) == .none) }
+        #expect(unused.sweep(isUnused: true) == .closeNow)
+
         var good = Liveness(settings)
         good.greeted()
         for _ in 0..<3 {

@@ -17,10 +17,11 @@ struct KeepAliveBeatsTests {
         #expect(beats.takeComplete() == nil)
         beats.settle(first, 0, .lost)
         #expect(beats.takeComplete() == nil)
-        beats.settle(first, 1, .unknown)
+        beats.settle(first, 1, .denied)
         let answer = beats.takeComplete()
         #expect(answer?.sequence == 7)
         #expect(answer?.sessions.map(\.state) == [.lost, .jeopardy])
+        #expect(answer?.sessions.map(\.denied) == [false, true])
         #expect(beats.takeComplete()?.sessions.first?.validForMs == 9_990)
         // This decision comes too late and has no effect.
         beats.settle(first, 1, .lost)

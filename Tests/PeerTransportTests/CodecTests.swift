@@ -113,7 +113,7 @@ struct CodecTests {
 
 @Suite("Absurd values from a peer (C21)")
 struct AbsurdValueTests {
-    @Test("terms and indexes over 2^62 are refused")
+    @Test("terms and indexes over 2^62, and entries over 1 MiB, are refused")
     func hugeNumbers() {
         let huge = WireLimits.largestNumber + 1
         let frames: [PeerFrame] = [
@@ -126,6 +126,7 @@ struct AbsurdValueTests {
             .renewalsPromised(PromisedRenewals(number: 0, index: LogIndex(huge), isPromised: [])),
             message(.appendEntriesReply(.init(result: .matched(LogIndex(huge)), readRound: 0))),
             entries(after: WireLimits.largestNumber, payload: []),
+            entries(after: 1, payload: [UInt8](repeating: 7, count: Entry.maximumPayloadBytes + 1)),
         ]
         for frame in frames {
             #expect(throws: DecodingFailure.self) { _ = try decodeAll(encoded([frame])) }

@@ -75,6 +75,16 @@ final class FrozenPeer: Sendable {
         return FrozenPeer(channel, handler)
     }
 
+    /// Sends the first frame after the Welcome.
+    func send(_ type: FrameType, number: UInt64) async throws {
+        var seal = FrameSeal(
+            diallerNonce: handler.diallerNonce ?? 0, listenerNonce: FrozenPeer.nonce,
+            direction: .fromListener)
+        var bytes = ByteBuffer()
+        _ = bytes.writeFrame(type, seal: &seal) { $0.writeInteger(number) }
+        if let child = handler.child { try await child.writeAndFlush(bytes) }
+    }
+
     /// Continues to read.
     func thaw() async throws {
         try await handler.child?.setOption(.autoRead, value: true).get()

@@ -289,10 +289,11 @@ struct HandshakeTests {
         }
     }
 
-    @Test("a storm of strangers is capped, and a peer still gets in (N17)")
-    func storm() async throws {
+    @Test("a storm of strangers is capped, and a peer still gets in (N17)", arguments: [8, 64])
+    func storm(total: Int) async throws {
         try await withOne(configure: {
-            $0.maximumUnauthenticatedConnectionsPerAddress = 8
+            $0.maximumUnauthenticatedConnectionsPerAddress = total == 8 ? 64 : 8
+            $0.maximumUnauthenticatedConnections = total
         }) { one, port in
             let began = ContinuousClock.now
             var strangers: [RawPeer] = []

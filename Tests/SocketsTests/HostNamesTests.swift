@@ -1,10 +1,12 @@
 import Dispatch
+import Foundation
 import LocalMachine
 import NIOCore
 import NIOPosix
-import Sockets
 import Synchronization
 import Testing
+
+@testable import Sockets
 
 /// A name server in which every name is 127.0.0.1. A name that begins with "stuck" has no answer
 /// until the test gives it.
@@ -194,6 +196,35 @@ struct HostNamesTests {
         #expect(unknown?.reason == "the name stuck cannot be resolved: no name server answers")
         #expect(unknown?.isRefused == false)
         server.answerOne()
+    }
+
+    @Test(
+        "a look-up without a thread or without an address fails with its reason",
+        arguments: [(false, "the system has no more threads"), (true, "it has no address")])
+    func noAddress(hasThread: Bool, reason: String) async throws {
+        let empty = HostNames(
+            lookUp: { _ in .success([]) },
+            start: { work in
+                if hasThread { work() }
+                return hasThread
+            })
+        let endpoint = try #require(Endpoint(host: "a", port: 1))
+        let failure = await #expect(throws: ListenFailure.self) {
+            try await ServerBootstrap(group: loop).listen(on: endpoint, group: loop, names: empty)
+        }
+        #expect(failure?.reason == "the name a cannot be resolved: \(reason)")
+    }
+
+    @Test(
+        "each error of a listener has its reason and its advice",
+        arguments: [
+            (EADDRNOTAVAIL, "does not have that address; configure one of its own"),
+            (EACCES, "permission denied; ports below 1024"),
+            (EINVAL, "invalid argument; check the listen address"),
+        ] as [(Int32, String)])
+    func advice(code: Int32, words: String) {
+        let failure = ListenFailure(.loopback(port: 1), IOError(errnoCode: code, reason: "bind"))
+        #expect(failure.description.contains(words))
     }
 
     @Test("a server listens on a name, and says what to do when it cannot be resolved")

@@ -173,6 +173,26 @@ struct OwnAuthorityTests {
         #expect(startsAlone == (listener == nil) && calls == (dialler == nil))
     }
 
+    @Test("a short key is named, in the certificate and in its authority")
+    func shortKeys() throws {
+        try pki.run("openssl genrsa -out weak.key 512")
+        try pki.leaf("weak", by: "root")
+        let text: String? = refusal(try pki.files("weak", trusting: "root"))
+        #expect(text?.hasPrefix("OpenSSL refuses tls.crt (ee key too small); ") == true)
+        try pki.authority("weak")
+        try pki.leaf("node", by: "weak")
+        let rehearsal = try Rehearsal(Credentials(pki.files("node", trusting: "weak")))
+        #expect(rehearsal.asListener == TLSFailure("tls.crt: CA certificate key too weak"))
+    }
+
+    @Test("a certificate that the same authority has made for another program is nobody's")
+    func nameless() throws {
+        try pki.leaf("web", "server/web", by: "ours")
+        let pair = try TLSPair.listening(Credentials(pki.files("node", trusting: "ours")))
+        #expect(try RawTLSClient(showing: pki.folder + "/web").shakeHands(with: pair.listener))
+        #expect(pair.server.tls.caller == .nobody("the certificate names no node and no client"))
+    }
+
     @Test("all three files work in the forms in which people save them")
     func forms() throws {
         try pki.authority("other")

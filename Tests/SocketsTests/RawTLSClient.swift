@@ -2,7 +2,7 @@ import CLatchOpenSSL
 import NIOCore
 import NIOEmbedded
 
-/// A client without a certificate that trusts everybody, made with OpenSSL alone.
+/// A client that trusts everybody, made with OpenSSL alone.
 final class RawTLSClient {
     private let context = SSL_CTX_new(TLS_method())
     private let ssl: OpaquePointer?
@@ -10,7 +10,12 @@ final class RawTLSClient {
     private let output = BIO_new(BIO_s_mem())
 
     /// - Parameter version: The newest version of TLS that it speaks.
-    init(version: Int32 = TLS1_3_VERSION) {
+    /// - Parameter path: Its certificate and its key, without the endings. Nil: it has none.
+    init(version: Int32 = TLS1_3_VERSION, showing path: String? = nil) {
+        if let path {
+            SSL_CTX_use_certificate_file(context, path + ".crt", X509_FILETYPE_PEM)
+            SSL_CTX_use_PrivateKey_file(context, path + ".key", X509_FILETYPE_PEM)
+        }
         SSL_CTX_ctrl(context, SSL_CTRL_SET_MAX_PROTO_VERSION, Int(version), nil)
         ssl = SSL_new(context)
         SSL_set_bio(ssl, input, output)

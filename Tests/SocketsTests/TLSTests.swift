@@ -205,6 +205,15 @@ struct TLSTests {
             pair.client.failure == "it speaks no TLS; does its configuration lack the key tls?")
     }
 
+    @Test("a dialler names a listener's orderly end during the handshake")
+    func earlyEnd() throws {
+        let node = try TLSCluster().credentials(.node(1))
+        let pair = try TLSPair(node, at: node)
+        let closeNotify: [UInt8] = [21, 3, 3, 0, 2, 1, 0]
+        _ = try? pair.dialler.writeInbound(ByteBuffer(bytes: closeNotify))
+        #expect(pair.client.failure == "it ended the connection during the TLS handshake")
+    }
+
     @Test("bytes that are no TLS end the connection with a reason")
     func garbage() throws {
         let cluster = try TLSCluster()
@@ -320,6 +329,20 @@ struct CredentialsTests {
         }
     }
 
+    @Test("a rotation names the first 20 readers that need the old authority")
+    func outdatedReaders() throws {
+        let (old, new, pki) = (try TLSCluster(), try TLSCluster(), try OwnAuthority())
+        var files = try new.files(.node(1))
+        files.authorities += old.authority.certificate
+        files.certificate += try old.authority.vouch(for: new.authority)
+        try files.write(to: pki.folder)
+        let live = try LiveCredentials(directory: pki.folder)
+        let authority: UInt64 = try old.credentials(.node(1)).authority
+        let readers: [String] = (10..<35).map { "reader \($0)" }
+        for reader in readers + readers { live.note(reader, of: authority) }
+        #expect(live.outdatedReaders == Array(readers.prefix(20)))
+    }
+
     @Test("files that are half copied change nothing, and heal by themselves (attack 12)")
     func reload() throws {
         let directory = FileManager.default.temporaryDirectory.appendingPathComponent(
@@ -332,6 +355,10 @@ struct CredentialsTests {
         let cluster = try TLSCluster()
         let (first, second) = (try cluster.files(.node(1)), try cluster.files(.node(1)))
         #expect(throws: TLSFailure.self) { _ = try LiveCredentials(directory: directory.path) }
+        let failure = #expect(throws: TLSFailure.self) {
+            try first.write(to: directory.path + "/no")
+        }
+        #expect(failure?.description.contains("/no/ca.crt cannot be written: ") == true)
         try write("ca.crt", first.authorities)
         try write("tls.crt", first.certificate)
         try write("tls.key", first.key)

@@ -186,7 +186,7 @@ enum ClusterAnswer {
         return place
     }
 
-    private static func machine(after story: [Command]) -> LatchMachine {
+    static func machine(after story: [Command]) -> LatchMachine {
         var machine = LatchMachine(limits: .standard)
         var outcomes: [Outcome] = []
         for (index, command) in story.enumerated() {

@@ -79,6 +79,9 @@ def test_a_query_and_an_empty_body_are_served(plain, version):
     (400, 'whole number.*"ttlMs"', GRANT, b'{"ttlMs": "10s"}'), (400, 'UTF-8.*"name"', CLUSTER + "GetLatch", b'{"name": "\xe9"}'),
     (400, "more text", GRANT, BODY + BODY), (400, "ends inside", GRANT, BODY[:-1]), (400, "begin with", GRANT, b"[]"),
     (400, "deeper", GRANT, b'{"a":' * 99), (404, "no latch", CLUSTER + "GetLatch", '{"name": "é\\r\\nA: b"}'.encode()),
+    (400, "right is missing", CLUSTER + "GetAccess", b'{"question": {}}'),
+    (400, "at least one limit", CLUSTER + "Expect", b'{"latch": {"namespace": "a", "name": "a"}, "expectation": {}}'),
+    (400, "only slot 0", LATCH + "Publish", b'{"session": {"latch": {"name": "a"}, "id": 7}, "fencingToken": 1, "slot": 1}'),
 ], ids=lambda mistake: mistake[1])
 def test_mistakes_name_their_cause_and_invite_no_repetition(plain, version, mistake):
     status, cause, *request = mistake
@@ -129,6 +132,9 @@ def test_rights_are_those_of_grpc(secure, version):
     grant, pause = (GRANT, BODY), (CLUSTER + "Pause", b'{"latch": {"namespace": "default", "name": "a"}}')
     for who, request, status in [("app", grant, 200), ("node-1", grant, 403), ("app", pause, 403), ("admin", pause, 200)]:
         assert curl(secure, *request, version, who=who).status == status, (who, request)
+    for who, about, status in [("app", "app", 200), ("app", "admin", 403), ("admin", "app", 200)]:
+        body = json.dumps({"question": {"identity": about, "right": "RIGHT_ADMIN"}}).encode()
+        assert curl(secure, CLUSTER + "GetAccess", body, version, who=who).status == status, (who, about)
 
 
 @pytest.mark.parametrize("version", ["--http1.1", "--http2"])

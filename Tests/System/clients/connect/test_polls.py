@@ -218,6 +218,20 @@ class TestCertificates:
         assert self.ask("Renew", leaseId=lease, grants=grants)["grants"][0]["state"] == "GRANT_STATE_VALID"
 
 
+def test_a_node_that_an_identity_lacks_judges_it_by_the_other_disks(nodes):
+    def verdicts():
+        answer = ask(nodes.addresses[1], "Identify")
+        if isinstance(answer, str):
+            return None
+        life, _, second, *_ = answer["identity"].split(".")
+        answers = [ask(nodes.addresses[1], "GrantLease", {"latchd-identity": f"{life}.{disks}"})
+                   for disks in (second, f"{second}.3-1", "4-1")]
+        return ["leaseId" in one or one for one in answers]
+
+    # The node learns the other disks from its log.
+    until("one lease and two refusals", PATIENCE, lambda: verdicts() == [True, "other-cluster", "other-cluster"])
+
+
 class TestIdentity:
     @pytest.fixture(autouse=True)
     def own_node(self, programs, stack):
