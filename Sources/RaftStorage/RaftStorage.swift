@@ -208,7 +208,10 @@ package final class RaftStorage: Sendable {
 
     /// Writes the queued steps, runs a checkpoint, and closes the files. Blocks until this is done.
     /// Later calls do nothing. A call on the writer thread only begins to close.
-    package func close() {
+    package func close() { try? writeAndClose() }
+
+    /// The same, but throws the failure of a storage that was never started.
+    func writeAndClose() throws(StorageFailure) {
         queue.close()
         let before = phase.withLock { phase in
             defer { phase = .closed }
@@ -217,12 +220,13 @@ package final class RaftStorage: Sendable {
         switch before {
         case .opened:
             // There is no writer thread, so this thread writes the rest.
-            do {
+            defer { queue.finish() }
+            do throws(StorageFailure) {
                 try writer.run(onPersisted: { _ in })
             } catch {
                 writer.connection.abandon()
+                throw error
             }
-            queue.finish()
         case .running, .closed:
             guard writerThread.withLock({ $0 }) != Self.currentThread else { return }
             queue.waitUntilFinished()

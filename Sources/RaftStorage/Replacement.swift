@@ -34,7 +34,7 @@ struct Replacement {
         let (storage, _) = try RaftStorage.open(
             directory: folder, identity: identity, options: options)
         storage.persist(state)
-        storage.close()
+        try storage.writeAndClose()
         let stored = try RaftStorage.read(directory: folder, calls: calls).state
         guard stored.snapshot == state.snapshot, stored.currentTerm == state.vote?.currentTerm
         else {
