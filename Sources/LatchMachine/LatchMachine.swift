@@ -102,11 +102,11 @@ package struct LatchMachine: Sendable {
         var lastChanged: PrimitiveName?
         var deleted: [DeletedLatch] = []
         /// The name of the caller; empty if it does not matter.
-        var caller = ""
+        var caller: String
         /// The slot whose token the command names.
-        var slot = 0
+        var slot: Int
         /// Whether long work is left to later entries.
-        var isPortioned = false
+        var isPortioned: Bool
         /// Whether the entry has ended a group, or is a sweep.
         var finishesGroups = false
         /// The waiters that have left their queue too soon, and are still in their leases.

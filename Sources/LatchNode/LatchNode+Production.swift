@@ -60,7 +60,7 @@ extension LatchNode {
         submit(.changeMembers(.join(request.member), reply), from: .unchecked)
     }
 
-    private func answer(
+    func answer(
         to joiner: Member, _ founders: [String], _ result: Result<MemberAnswer, NodeFailure>
     ) -> JoinAnswer {
         switch result {

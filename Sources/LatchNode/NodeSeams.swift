@@ -58,12 +58,6 @@ package protocol PeerLinks: AnyObject {
 }
 
 extension PeerLinks {
-    /// Links in virtual time find their peers by themselves.
-    package func connect(to peers: [PeerTransport.Peer], level: UInt8) {}
-
-    /// Links in virtual time reach only one cluster.
-    package func visit(_ nodes: [PeerTransport.Peer]) {}
-
     package var sightings: [ProcessSighting] { [] }
 
     /// Most tests know only one version.
@@ -110,8 +104,4 @@ package protocol TermObserver: AnyObject, Sendable {
     func termChanged(_ change: consuming TermChange)
     /// Called when this node has applied the entry that deleted a latch.
     func latchDeleted(_ deleted: DeletedLatch)
-}
-
-extension TermObserver {
-    package func latchDeleted(_ deleted: DeletedLatch) {}
 }

@@ -114,6 +114,22 @@ struct GroupTests {
         }
     }
 
+    @Test("a group holds nothing while the end of its lease has freed only some of its latches")
+    func halfSwept() {
+        var limits = Limits()
+        limits.workPerEntry = 2
+        var replica = Replica(limits)
+        let lease = replica.grant()
+        replica.ask(lease, 1, Mode(), Self.names(3))
+        replica.apply(Command.revokeLease(lease).portioned)
+        replica.apply(.sweep)
+        let (machine, first) = (replica.machine, ParticipantKey(lease: lease, requestID: 1))
+        #expect(machine.holderCount == 1)
+        #expect(machine.place(ofGroup: first) == Place(.out(nil)))
+        let claim = GrantClaim(requestID: 1, fencingToken: 2)
+        #expect(machine.verdict(on: claim, of: lease) == .gone(.ended))
+    }
+
     @Test("one entry takes 64 latches, and one releases them")
     mutating func largest() {
         let lease = replica.grant()

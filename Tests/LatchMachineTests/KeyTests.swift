@@ -190,6 +190,18 @@ struct KeyTests {
         }
     }
 
+    @Test("too many leases, a list of too many, and too many operations are refused")
+    func counts() {
+        var replica = Replica.withLeases { ($0.sessions, $0.keysInAll) = (3, 2) }
+        let full =
+            "the cluster has 3 leases and sessions, which is the limit; revoke those that nobody needs"
+        #expect(replica.keys(.grant(4, seconds: 10)) == .refused(.limit(full)))
+        let long = KeyAnswer.refused(.limit("no list has more than 2 leases; ask for one lease"))
+        #expect(replica.machine.answer(.leases, for: nil) == .keyed(long, revision: 4))
+        let reads = [KeyOperation](repeating: .read(prefix: "a"), count: 129)
+        #expect(replica.keys(.transact(Transaction(then: reads))) == .refused(.tooManyOperations))
+    }
+
     @Test("the questions of a waiter look at a few keys, however long the queue is")
     func costOfWaiting() {
         var replica = Replica.withLeases { $0.keysInAll = 300 }

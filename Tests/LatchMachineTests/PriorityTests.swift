@@ -17,20 +17,23 @@ struct PriorityTests {
         #expect(replica.ask(lease, 5, Mode(priority: 6)) == nil)
     }
 
-    @Test("the order lasts while the queue counts its arrivals anew")
+    @Test("the order and the held slots last while the queue counts its arrivals anew")
     mutating func renumbering() {
         let lease = replica.grant()
-        for number: UInt64 in 1...4 {
-            replica.ask(lease, number, Mode(priority: Int32(number / 3)))
+        for number: UInt64 in 1...6 {
+            replica.ask(lease, number, Mode(priority: Int32(number / 5)), slots: 3)
         }
+        let holders = replica.machine.view(.demo)?.holders
         (replica.checksRestore, replica.checksInvariants) = (false, false)
-        for number: UInt64 in 5...3_600 {
-            replica.ask(lease, number)
+        for number: UInt64 in 7...3_600 {
+            replica.ask(lease, number, slots: 3)
             replica.release(lease, number)
         }
-        replica.checksRestore = true
-        replica.ask(lease, 9_000, Mode(priority: 1))
-        #expect(replica.queue() == ["p1", "p3", "p4", "p9000", "p2"])
+        (replica.checksRestore, replica.checksInvariants) = (true, true)
+        #expect(replica.machine.view(.demo)?.holders == holders)
+        replica.ask(lease, 9_000, Mode(priority: 1), slots: 3)
+        replica.release(lease, 2)
+        #expect(replica.queue() == ["p1", "p5", "p3", "p6", "p9000", "p4"])
     }
 
     @Test(

@@ -131,4 +131,104 @@ struct SnapshotCheckTests {
                 == "participants: length 2 is over the limit of 1")
         #expect(refused { $0.eventsPerLatch = 1 } == "events: length 4 is over the limit of 1")
     }
+
+    /// Changes one byte of the snapshot at a time, under a right checksum, until each of these
+    /// refusals has come.
+    private func expectRefusals(of replica: Replica, _ wanted: String...) {
+        let body: [UInt8] = Array(replica.machine.encodeSnapshot().dropLast(4))
+        func reason(_ bytes: [UInt8]) -> String? {
+            var writer = ByteWriter()
+            writer.writeRaw(bytes)
+            writer.write(CRC32C.checksum(bytes))
+            return refusal { () throws(DecodingFailure) in
+                _ = try LatchMachine(snapshot: writer.bytes)
+            }
+        }
+        #expect(reason(body) == nil)
+        var missing: [String] = wanted
+        for (position, byte) in body.enumerated() where !missing.isEmpty {
+            for value: UInt8 in [byte &- 1, byte &+ 1, byte ^ 4] {
+                var damaged: [UInt8] = body
+                damaged[position] = value
+                if let found = reason(damaged) { missing.removeAll { $0 == found } }
+            }
+        }
+        #expect(missing == [])
+    }
+
+    @Test("damaged leases, modes, drains and groups are refused with their reason")
+    func modes() {
+        var replica = Replica()
+        replica.machine.state.layout = 10
+        let lease = replica.grant()
+        var grouped = replica
+        grouped.ask(lease, 1, Mode(), [.demo, .other])
+        expectRefusals(of: grouped, "group: it has a time in the future")
+        for number: UInt64 in 1...3 { replica.ask(lease, number, .hearing, wait: 100) }
+        replica.drain()
+        let failures = Failures(count: Failures.mostCounted, priority: 1, endMilliseconds: 0)
+        replica.machine.state.change(.demo) { $0.changeExtras { $0.failures = failures } }
+        expectRefusals(
+            of: replica, "lease: 0 is out of order or in the future",
+            "time limits: they are not in order", "drain: its kind is not known",
+            "mode: a plain participant has none", "mode: it cannot be an extra run",
+            "failures: they are too many", "priority: the waiters are not in order")
+    }
+
+    @Test("slots and readers that do not fit their latch, the log or the limit are refused")
+    func slots() {
+        var (replica, limits) = (Replica(), Limits())
+        let lease = replica.grant()
+        for number: UInt64 in 1...2 { replica.ask(lease, number, slots: 2) }
+        expectRefusals(of: replica, "held slots: there are fewer participants")
+        limits.primitives = 1
+        #expect(throws: DecodingFailure.tooLong(field: "slots", length: 2, limit: 1)) {
+            try LatchMachine(snapshot: replica.machine.encodeSnapshot(), limits: limits)
+        }
+        #expect(throws: DecodingFailure.invalid(field: "token", reason: "it is ahead of the log")) {
+            try Slot(term: 1, fencingToken: 4).check([], heldBy: nil, upTo: replica.machine.state)
+        }
+        for number: UInt64 in 3...4 { replica.ask(lease, number, .reader, [.other]) }
+        let readers: Queue = replica.machine.state.primitives[.other]?.value.queue ?? Queue()
+        #expect(throws: DecodingFailure.invalid(field: "readers", reason: "they have no ledgers")) {
+            try Primitive(queue: readers).checkModes(upTo: replica.machine.state)
+        }
+    }
+
+    @Test("a session of two latches, an impossible answer, and a stream without events are refused")
+    func audience() {
+        var replica = Replica()
+        let (session, _, _) = (replica.open(), replica.open(.other), replica.grant())
+        replica.latch(session, 1, "a")
+        replica.apply(.publish(.demo, session, requestID: 2, fencingToken: 1, value: "late"))
+        expectRefusals(of: replica, "session: 1 occurs twice", "rejection: 5 is never stored")
+        let stream = EventStream(id: 1, openIndex: 4, baseEvent: 0, hasInitial: false)
+        replica.machine.state.change(session: session) { $0.streams = [stream] }
+        let failure = DecodingFailure.invalid(field: "events", reason: "a stream needs the newest")
+        #expect(throws: failure) { try LatchMachine(snapshot: replica.machine.encodeSnapshot()) }
+    }
+
+    @Test("tables out of order, and unknown codes of jobs, are refused")
+    func tables() {
+        var keyed = Replica.withLeases()
+        keyed.transact(.put("a/1", lease: 1), .put("a/2", lease: 2))
+        expectRefusals(of: keyed, "keys: they are not in order")
+        var replica = Replica()
+        replica.machine.state.layout = 11
+        for name in ["a", "b"].map({ PrimitiveName(namespace: "app", name: $0) }) {
+            replica.machine.state.doomedLatches.insert("op", for: name)
+            replica.machine.noteForcedHolder(of: name, until: 9)
+        }
+        replica.machine.state.jobs.value.log.note(
+            PauseChange(name: .demo, kind: .paused, author: "op", wallMilliseconds: 0))
+        expectRefusals(
+            of: replica, "deletion: app/a is out of order", "forced holders: they are not in order",
+            "pauses: the kind of a change is not known")
+        let order: String? = refusal { () throws(DecodingFailure) in
+            _ = try ByteReader.withReader(over: [4, 0]) { reader throws(DecodingFailure) in
+                try reader.readJobOrder()
+            }
+        }
+        #expect(order == "job order: it has another code")
+    }
 }

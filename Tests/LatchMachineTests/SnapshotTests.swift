@@ -53,6 +53,7 @@ struct SnapshotTests {
         _ = replica.open()
         replica.apply(.delete([.demo]))
         #expect(image.encoded() == before)
+        #expect(image.lastApplied + 2 == replica.machine.lastApplied)
         #expect(replica.machine.encodeSnapshot() != before)
     }
 

@@ -80,6 +80,29 @@ struct ByteLimitTests {
         }
     }
 
+    @Test("the caller of a large command still sees its latch")
+    func shownLatch() throws {
+        let stage = try NodeStage.atNewestLevel { $0.thresholds.smallRequestBytes = 0 }
+        let join = Command.join(.demo, stage.open(), requestID: 1, participant: "a")
+        let result: NodeResult? = stage.call { sink in
+            sink.shownLatch = .demo
+            return .command(join, sink)
+        }
+        let view: LatchView? = if case .view(let shown, _)? = result { shown } else { nil }
+        #expect(view?.state.holder == "a")
+    }
+
+    @Test("a large request whose turn never comes says so if there is no leader")
+    func leaderless() throws {
+        let stage = try NodeStage(members: 3) {
+            ($0.thresholds.smallKeyEffort, $0.keyEffortAtOnce) = (-1, 0)
+        }
+        stage.node.startOnLoop()
+        let sinks = submit(1, to: stage) { .keyed(.readLocally(Self.largeRead, $0)) }
+        stage.loop.advanceTime(by: .seconds(6))
+        #expect(sinks[0].failure == .noLeader)
+    }
+
     @Test("a renewal waits behind only a few bytes in the log")
     func window() throws {
         let stage = try NodeStage.atNewestLevel { $0.thresholds.bytesInFlight = 25_000 }

@@ -194,6 +194,84 @@ struct CatchUpTests {
         #expect(stage.node.machine.lastApplied == 4)
         #expect(watcher.holders == ["new"])
     }
+
+    /// A session opens a stream, and joins four times.
+    private static let story: [Entry] = [
+        entry(1, .openSession(.demo, timeoutMilliseconds: 60_000)),
+        entry(2, .openStream(.demo, 1, requestID: 1, index: 0)),
+        entry(3, .join(.demo, 1, requestID: 2, participant: "a")),
+        entry(4, .join(.demo, 1, requestID: 3, participant: "b")),
+        entry(5, .join(.demo, 1, requestID: 4, participant: "c")),
+        entry(6, .join(.demo, 1, requestID: 5, participant: "d")),
+    ]
+
+    private func image(at index: Int, for stage: NodeStage) throws -> [UInt8] {
+        let state = PersistentState(currentTerm: Self.term, entries: Array(Self.story[..<index]))
+        return try StoredState(state, limits: stage.node.settings.limits).machine.encodeSnapshot()
+    }
+
+    @Test(
+        "a snapshot overtakes one that is being decoded, whichever ends first", arguments: [0, 1])
+    func overtaken(first: Int) throws {
+        let stage = try stage(PersistentState(currentTerm: Self.term))
+        stage.background.isBusy = true
+        stage.hearSnapshot(try image(at: 2, for: stage), at: Self.position(2))
+        stage.hearLeader(term: 3, after: Self.position(2), [Self.story[2]], committed: 3)
+        stage.hearSnapshot(try image(at: 5, for: stage), at: Self.position(5))
+        stage.hearLeader(term: 3, after: Self.position(5), [Self.story[5]], committed: 6)
+        try #require(stage.background.count == 2)
+        stage.background.finish(at: first)
+        stage.loop.advanceTime(by: .milliseconds(5))
+        #expect(stage.node.machine.lastApplied == (first == 0 ? 0 : 6))
+        stage.background.isBusy = false
+        stage.loop.advanceTime(by: .milliseconds(5))
+        #expect(try image(at: 6, for: stage) == stage.node.machine.encodeSnapshot())
+    }
+
+    @Test(
+        "a stream gets the frames of a snapshot before later ones, or ends if they are gone (AE8)",
+        arguments: [false, true])
+    func stream(isLost: Bool) throws {
+        let stage = try stage(PersistentState(currentTerm: Self.term)) {
+            $0.limits.eventsPerLatch = isLost ? 2 : 3
+        }
+        stage.hearLeader(term: 3, after: Self.position(0), Array(Self.story[..<2]), committed: 2)
+        let (sink, key) = (ConnectionSink(loop: stage.loop), StreamKey(session: 1, stream: 1))
+        stage.node.watchers.subscribers.add(key, sink, after: 1, into: &stage.node.outbox)
+        stage.background.isBusy = true
+        stage.hearSnapshot(try image(at: 5, for: stage), at: Self.position(5))
+        stage.hearLeader(term: 3, after: Self.position(5), [Self.story[5]], committed: 6)
+        stage.background.isBusy = false
+        stage.wait { stage.node.machine.lastApplied == 6 }
+        let ids: [UInt64] = isLost ? [] : [2, 3, 4, 5]
+        let ends: [String] = isLost ? ["lagged(after: 1, index: 5)"] : []
+        #expect(sink.frames.map(\.responseID) == ids)
+        #expect(sink.ends.map { "\($0)" } == ends)
+    }
+
+    @Test("a poll goes to the log if its place has changed during its read")
+    func poll() throws {
+        let stage = try stage(PersistentState(currentTerm: Self.term))
+        let request = Acquisition(.demo, lease: 1, requestID: 1, participant: "a")
+        let entries: [Entry] = [
+            Self.entry(1, .grantLease(timeoutMilliseconds: 60_000)),
+            Self.entry(2, .acquire(request)),
+        ]
+        stage.hearLeader(term: 3, after: Self.position(0), entries, committed: 2)
+        let sink = PlaceRecorder(stage.loop, Interest(.demo, request.key, participant: "a"))
+        sink.isPoll = true
+        stage.node.submit(.join(.acquire(request), sink))
+        stage.loop.run()
+        let release: Entry = Self.entry(3, .release(request.key))
+        stage.hearLeader(term: 3, after: Self.position(2), [release], committed: 3)
+        stage.confirmReads(at: 3)
+        stage.loop.advanceTime(by: .milliseconds(5))
+        var sent: [[UInt8]] = []
+        for case .proposals(let all) in stage.links.takeSent() {
+            sent += all.proposals.map(\.command)
+        }
+        #expect(sent == [Command.acquire(request).encoded()] && !sink.isAnswered)
+    }
 }
 
 @Suite("The age of the applied state")

@@ -12,6 +12,7 @@ final class PlaceRecorder: PlaceSink, @unchecked Sendable {
     let loop: any EventLoop
     let interest: Interest
     let canAskElsewhere = true
+    var isPoll = false
     private(set) var standings: [Place.Standing] = []
     private(set) var failure: NodeFailure?
     private(set) var isAnswered = false

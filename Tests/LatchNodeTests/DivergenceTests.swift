@@ -66,4 +66,12 @@ struct DivergenceTests {
         #expect(stage.node.machine.lastApplied == 1)
         expectSilence(stage)
     }
+
+    @Test("a snapshot of the leader that does not decode ends the node")
+    func unusableSnapshot() throws {
+        let stage = try stage()
+        stage.hearSnapshot([1, 2, 3], at: LogPosition(index: LogIndex(5), term: Term(1)))
+        #expect(stage.halts.reasons.first?.contains("snapshot of 5 is not usable") == true)
+        expectSilence(stage)
+    }
 }

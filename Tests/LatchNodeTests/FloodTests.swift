@@ -1,6 +1,7 @@
 import LatchMachine
 import NIOCore
 import NIOEmbedded
+import PeerTransport
 import RaftCore
 import SeededRandom
 import Stage
@@ -149,6 +150,7 @@ struct FloodTests {
         for command in [join(4, "new"), join(0, "gone"), join(4, "new").briefly, attempt(2)] {
             #expect(isRefused(command), "\(command)")
         }
+        #expect(isRefused(.openSession(.demo, timeoutMilliseconds: 60_000)))
         let passing: [Command] = [
             join(1, "holder"), join(1, "holder").briefly, join(0, "holder"), join(4, "holder"),
             join(2, "gone"), attempt(1), .release(ParticipantKey(lease: lease, requestID: 1)),
@@ -181,6 +183,27 @@ struct FloodTests {
         #expect(stage.grantLease(timeout: 1_000) == 0)
         stage.apply(.revokeLease(leases[0]))
         #expect(stage.grantLease(timeout: 1_000) != 0)
+    }
+
+    @Test("a leader refuses bytes that are no command, and a flood before its own first command")
+    func forwarded() throws {
+        var members = ClusterConfiguration.three
+        members.level = 3
+        let entry = Entry(index: LogIndex(1), term: Term(1), payload: members.encoded())
+        let stage = try NodeStage(
+            members: 3, recovered: PersistentState(currentTerm: Term(1), entries: [entry]))
+        stage.elect(in: 2)
+        let command: [UInt8] = Command.renew([]).encoded()
+        for numbers: ClosedRange<UInt64> in [0...16_384, 20_000...20_001] {
+            let all = numbers.map { (number: UInt64) in
+                ForwardedProposals.Proposal(number: number, command: number == 7 ? [] : command)
+            }
+            stage.hear(.proposals(ForwardedProposals(term: Term(2), proposals: all)))
+        }
+        var refused: [RefusedProposals] = []
+        for case .proposalsRefused(let one) in stage.links.takeSent() { refused.append(one) }
+        #expect(refused.map(\.reason) == [.notACommand, .overloaded])
+        #expect(refused.map(\.numbers) == [[7], [20_000, 20_001]])
     }
 
     /// The state between two turns of the node.

@@ -2,6 +2,7 @@ import LatchMachine
 import LatchNode
 import NIOCore
 import NIOEmbedded
+import Stage
 import Testing
 
 @Suite("Gaps in the request ids of a session")
@@ -99,5 +100,28 @@ struct GapTests {
             stage.apply(.join(.demo, session, requestID: 2, participant: "a")) == .refused(.gap))
         let next = Command.join(.demo, session, requestID: 3, participant: "b")
         #expect(participants(stage.call { .command(next, $0) }) == ["b"])
+    }
+
+    @Test("each caller of a waiting id has its own deadline, and hears of the session's end")
+    func sessionEnds() throws {
+        let stage = try NodeStage { $0.requestTimeoutMilliseconds = 600 }
+        stage.node.startOnLoop()
+        let session = stage.open()
+        let join = Command.join(.demo, session, requestID: 2, participant: "a")
+        let sinks: [ResultSink] = (0..<2).map { _ in ResultSink(loop: stage.loop) }
+        for sink in sinks {
+            stage.node.submit(.command(join, sink))
+            stage.loop.advanceTime(by: .milliseconds(100))
+        }
+        stage.disk.isBusy = true
+        stage.node.submit(.command(.closeSession(.demo, session), ResultSink(loop: stage.loop)))
+        stage.wait { !sinks[0].isWaiting }
+        #expect(sinks[0].failure == .outcomeUnknown && sinks[1].isWaiting)
+        stage.disk.isBusy = false
+        stage.wait { !sinks[1].isWaiting }
+        guard case .answer(.refused(.unknownSession), _)? = sinks[1].result else {
+            Issue.record("the second caller does not hear of the end")
+            return
+        }
     }
 }

@@ -22,7 +22,10 @@ private final class Lines: LogHandler, @unchecked Sendable {
 
     func log(event: LogEvent) {
         guard let fields = event.metadata, fields["latch"] != nil else { return }
-        let keys = ["latch", "slot", "holder", "cause", "previous", "by", "exit_status"]
+        let keys = [
+            "latch", "slot", "holder", "cause", "previous", "by", "exit_status", "shared", "drain",
+            "preemption", "asked_by", "asked_for",
+        ]
         let pairs = keys.compactMap { key in fields[key].map { "\(key)=\($0)" } }
         all.append((["\(event.message)"] + pairs).joined(separator: " "))
     }
@@ -75,6 +78,40 @@ struct HolderLogTests {
             "latch was deleted latch=demo cause=deleted previous=c by=admin",
         ]
         #expect(lines.all == (isOn ? wanted : []))
+    }
+
+    @Test("a line names the slot of a reader, and what became of a request to drain")
+    func modes() throws {
+        let stage = try stage()
+        stage.apply(.delete([]))
+        _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 5), reply) }
+        let lease = stage.grantLease()
+        func acquire(_ id: UInt64, _ mode: Mode = Mode()) {
+            let request = Acquisition(
+                .demo, lease: lease, requestID: id, participant: "p\(id)", mode: mode)
+            stage.apply(.acquire(request))
+        }
+        func release(_ id: UInt64) {
+            stage.apply(.release(ParticipantKey(lease: lease, requestID: id)))
+        }
+        acquire(1, Mode(isShared: true, hearsDrain: true))
+        acquire(2, Mode(priority: 1, preemptMilliseconds: 9_000))
+        release(2)
+        release(1)
+        acquire(3)
+        acquire(4)
+        let token: UInt64 = stage.node.machine.latchState(.demo)?.fencingToken ?? 0
+        let order = DrainOrder(.demo, fencingToken: token, successor: "p4", milliseconds: 9_000)
+        stage.apply(.drain(order), as: .client("admin"))
+        release(3)
+        let wanted: [String] = [
+            "latch has a new holder latch=demo slot=0 holder=p1 cause=joined shared=true",
+            "latch is free latch=demo slot=0 cause=closed previous=p1 shared=true preemption=called_off asked_for=p2",
+            "latch has a new holder latch=demo holder=p3 cause=joined",
+            "latch has a new holder latch=demo holder=p4 cause=closed previous=p3 by=admin "
+                + "drain=in_time asked_by=admin asked_for=p4",
+        ]
+        #expect(lines.all == wanted)
     }
 
     @Test("the entries that a node applies again after a start have no lines")

@@ -163,4 +163,15 @@ struct KeepAliveTests {
         stage.loop.advanceTime(by: .milliseconds(200))
         #expect(stage.node.machine.sessionCount == 0)
     }
+
+    @Test("a stop refuses the keep-alives that wait for their entry, and later ones")
+    func stop() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        let (early, late) = (renew(stage.open(), stage), ResultSink(loop: stage.loop))
+        stage.node.stopOnLoop()
+        stage.node.submit(.keyed(.renew(1, late)))
+        stage.loop.run()
+        #expect(early.failure == .shuttingDown && late.failure == .shuttingDown)
+    }
 }

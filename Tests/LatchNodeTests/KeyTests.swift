@@ -24,6 +24,7 @@ private final class Recorder: KeyWatchSink, @unchecked Sendable {
 
     func complete(_ result: NodeResult) {
         if case .answer(.keyed(.done, let revision), _) = result { began = revision }
+        if case .failed(let failure) = result { end = .ended(failure) }
     }
 
     func show(_ news: KeyNews) {
@@ -110,6 +111,8 @@ struct KeyTests {
         hear(4...4)
         #expect(ahead.revisions == [3, 4])
         #expect(now.began == 3 && now.revisions == [4])
+        stage.node.stopOnLoop()
+        #expect(watch(Self.key, from: 3).end == .ended(.shuttingDown))
     }
 
     @Test("after a snapshot, a watch of one key learns of its deletion, and a range is compacted")

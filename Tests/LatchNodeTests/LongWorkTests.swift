@@ -277,6 +277,47 @@ struct LongWorkTests {
         #expect(!contenders.hasNews)
     }
 
+    @Test("a repetition that leaves between two portions makes no other one miss its news")
+    func cancelBetweenPortions() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        for number: UInt64 in 1...2 { _ = stage.acquire(.demo, lease, number) }
+        let key = ParticipantKey(lease: lease, requestID: 2)
+        let interest = Interest(.demo, key, participant: "p2")
+        let sinks: [PlaceRecorder] = (0..<4).map { _ in PlaceRecorder(stage.loop, interest) }
+        var (contenders, outbox) = (Contenders(), Outbox())
+        for sink in sinks { contenders.add(sink, shown: Place(.queued(position: 2)), joinedAt: 0) }
+        contenders.noteGrant(to: key)
+        for sink in sinks[..<2] {
+            contenders.show(from: stage.node.machine, at: stage.node.now, limit: 2, into: &outbox)
+            contenders.remove(sink)
+        }
+        outbox.flush()
+        stage.loop.run()
+        #expect(sinks.allSatisfy { $0.standings == [.queued(position: 1)] })
+    }
+
+    @Test("new rules leave the index of many watches to another thread, and all hear of a snapshot")
+    func crowdOfWatches() throws {
+        let stage = try NodeStage.atNewestLevel {
+            ($0.thresholds.rightsPerPortion, $0.thresholds.newsPerTurn) = (0, 100)
+        }
+        stage.apply(.keyed(.grant(1, seconds: 60)))
+        let sinks: [Resumer] = (0..<1_024).map { Resumer($0, on: stage.loop) }
+        for sink in sinks { stage.node.submit(.keyed(.watch(sink))) }
+        stage.wait { stage.node.watchers.keys.count == 1_024 }
+        stage.background.isBusy = true
+        let rule = AccessRule(identity: "a", right: .hold, namespace: "*", latch: "*")
+        stage.apply(.changeRules(of: 0, adding: [rule], removing: []))
+        #expect(stage.background.count == 1)
+        stage.background.isBusy = false
+        stage.node.tuning.snapshotEveryEntries = stage.node.machine.lastApplied
+        stage.apply(Self.put("7/a"))
+        stage.loop.advanceTime(by: .milliseconds(15))
+        #expect(sinks.allSatisfy { $0.snapshots == 1 })
+        #expect(sinks[7].events == 1)
+    }
+
     @Test("a turn tells only a portion of the watches of a snapshot")
     func snapshotTaken() {
         let loop = EmbeddedEventLoop()

@@ -67,6 +67,35 @@ struct MemberTests {
         #expect(second.map(\.disk) == [0, 6])
     }
 
+    @Test("an observer that has lost its disk stays one, even if it does not say so")
+    func observer() throws {
+        let stage = try NodeStage.atNewestLevel()
+        #expect(change(stage, .join(Member(id: ServerID(2), kind: .observer, disk: 5))) != nil)
+        stage.loop.advanceTime(by: .seconds(1))
+        let members = try #require(change(stage, newcomer(disk: 6)))
+        #expect(members.map(\.disk) == [7, 6])
+        #expect(members.map(\.kind) == [.voter, .observer])
+    }
+
+    @Test("a node must ask again if its admission is undecided, or is gone again")
+    func undecided() throws {
+        let (stage, joiner) = (try NodeStage(), Member(id: ServerID(4), disk: 5))
+        let unknown: JoinAnswer = stage.node.answer(to: joiner, [], .failure(.outcomeUnknown))
+        #expect(unknown == .later("node 1 cannot decide now"))
+        let gone: JoinAnswer = stage.node.answer(to: joiner, [], .success(.done(.three)))
+        #expect(gone == .later("the members have changed again"))
+    }
+
+    @Test("a node that is no member awaits its vote only while its log ends before its admission")
+    func beforeAdmission() throws {
+        let stage = try NodeStage(members: 3) { $0.server = ServerID(4, admittedAt: LogIndex(1)) }
+        stage.node.startOnLoop()
+        #expect(stage.node.currentStatus.awaitsVote)
+        let first = Entry(index: LogIndex(1), term: Term(1), payload: [])
+        stage.hearLeader(term: 1, after: start, [first], committed: 1)
+        #expect(!stage.node.currentStatus.awaitsVote)
+    }
+
     @Test("a wish is answered with its own members, although the same turn changes them again")
     func twoWishes() throws {
         let stage = try NodeStage()

@@ -160,6 +160,10 @@ struct ModeTests {
         stage.take([.demo], lease, 2, Mode(priority: 1, preemptMilliseconds: 30_000))
         #expect(stage.node.machine.drains(of: lease).count == (level == 4 ? 1 : 0))
         #expect(stage.node.machine.encodeSnapshot()[9] == level + 6)
+        // Version 3 knows no abandoned release, and gets a plain one.
+        let key = ParticipantKey(lease: lease, requestID: 1)
+        #expect(stage.apply(.release(key, exitStatus: 3, isAbandoned: true)) == .closed)
+        #expect(stage.node.machine.view(.demo)?.lastClosedTerm(of: 0)?.exitStatus == 3)
     }
 
     @Test("at cluster version 2 every mode is refused, and a holder that would hear is deaf")
@@ -235,5 +239,18 @@ struct ModeTests {
         stage.node.submit(.cancel(.participant(group)))
         stage.loop.run()
         #expect(stage.node.watchers.contenders.count == 0)
+    }
+
+    @Test("at its limit a node follows no more waiters and leases, but still grants")
+    func mostContenders() throws {
+        let stage = try NodeStage.atNewestLevel { $0.maximumContenders = 0 }
+        let lease = stage.grantLease()
+        #expect(stage.take([largeGroup[63]], lease, 1).holds)
+        let group = stage.take(largeGroup, lease, 2)
+        #expect(group.failure == .overloaded("this node serves 0 participants"))
+        let sink = ResultSink(loop: stage.loop)
+        stage.node.submit(.read(.lease(lease, DrainRecorder(stage.loop)), sink))
+        stage.wait { !sink.isWaiting }
+        #expect(sink.failure == .overloaded("this node serves 0 watches of leases"))
     }
 }

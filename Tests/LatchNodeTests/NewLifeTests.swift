@@ -1,10 +1,10 @@
 import CMalloc
 import LatchCoding
-import LatchMachine
 import RaftCore
 import SeededRandom
 import Testing
 
+@testable import LatchMachine
 @testable import LatchNode
 
 @Suite("A cluster goes on from a backup (I14, I15)")
@@ -178,5 +178,28 @@ struct BackupTests {
             cluster: "payments", life: 42, version: "1.0", takenAtMilliseconds: 0, digest: 1,
             snapshot: backup.snapshot)
         #expect(throws: DecodingFailure.self) { _ = try other.machine() }
+    }
+
+    @Test("an absurd size, an entry without a command, and a broken invariant are refused by name")
+    func unsound() {
+        var file = ByteWriter()
+        file.writeRaw(Backup.magic)
+        file.write(UInt16(1))
+        file.writeBlob([UInt8]())
+        file.write(UInt64.max)
+        file.write(CRC32C.checksum(file.bytes))
+        let size = DecodingFailure.tooLong(field: "size of the state", length: .max, limit: 1 << 30)
+        #expect(throws: size) { _ = try Backup(decoding: file.bytes) }
+        let entry = Entry(index: LogIndex(1), term: Term(1), payload: [1, 2, 3])
+        let failure = #expect(throws: DecodingFailure.self) {
+            _ = try StoredState(PersistentState(currentTerm: Term(1), entries: [entry]))
+        }
+        #expect(failure?.description.hasPrefix("entry 1: ") == true)
+        var machine = LatchMachine()
+        machine.state.holders = 1
+        let reason = "the holders or the slots are miscounted"
+        #expect(throws: DecodingFailure.invalid(field: "state", reason: reason)) {
+            try machine.requireSound()
+        }
     }
 }

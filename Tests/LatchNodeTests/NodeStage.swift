@@ -26,6 +26,9 @@ final class Background: @unchecked Sendable {
         finishWaiting()
     }
 
+    /// Runs one piece of the waiting work, as if its thread were the fastest.
+    func finish(at position: Int) { waiting.remove(at: position)() }
+
     private func finishWaiting() {
         while !isBusy, !waiting.isEmpty { waiting.removeFirst()() }
     }
@@ -39,6 +42,7 @@ final class ResultSink: ReplySink, @unchecked Sendable {
     var isSteady = false
     private(set) var result: NodeResult?
     var isWaiting: Bool { result == nil }
+    var failure: NodeFailure? { if case .failed(let reason)? = result { reason } else { nil } }
 
     init(loop: any EventLoop, canAskElsewhere: Bool = false) {
         self.loop = loop
@@ -129,6 +133,18 @@ struct NodeStage {
     func confirmReads(at index: UInt64) {
         for case .readIndexRequest(let number) in links.takeSent() {
             hear(.readIndexReply(ReadIndexReply(number: number, index: LogIndex(index))))
+        }
+    }
+
+    /// Makes the node the leader of `term`, with the votes of server 2.
+    func elect(in term: UInt64) {
+        links.areUp = true
+        node.startOnLoop()
+        wait { node.raft.role == .preCandidate }
+        for isPreVote in [true, false] {
+            let vote = RequestVoteReply(
+                voteGranted: true, isPreVote: isPreVote, round: node.raft.openRound)
+            hear(.raft(Message(from: ServerID(2), term: Term(term), body: .requestVoteReply(vote))))
         }
     }
 

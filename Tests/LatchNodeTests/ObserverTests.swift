@@ -24,6 +24,7 @@ private final class Watcher: ObserverSink, @unchecked Sendable {
 private final class Terms: TermObserver, @unchecked Sendable {
     private(set) var records: [TermChange] = []
     func termChanged(_ change: TermChange) { if !change.isEnd { records.append(change) } }
+    func latchDeleted(_ deleted: DeletedLatch) {}
 }
 
 @Suite("Observers of a latch")

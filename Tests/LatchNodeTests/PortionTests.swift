@@ -187,6 +187,27 @@ struct PortionTests {
         #expect(sinks.allSatisfy { if case .primitives? = $0.result { true } else { false } })
     }
 
+    @Test("a list is refused if it is too long, or has waited too long")
+    func refusedLists() throws {
+        let stage = try NodeStage.atNewestLevel {
+            ($0.thresholds.deliveriesUnderWay, $0.thresholds.namesOfRead) = (1, 1)
+        }
+        #expect(stage.open() > 0 && stage.open(PrimitiveName(namespace: "z", name: "a")) > 0)
+        let clients = EmbeddedEventLoop()
+        let sinks = (0..<3).map { _ in ResultSink(loop: clients) }
+        for (sink, namespace) in zip(sinks, [nil, "z", "z"] as [String?]) {
+            stage.node.submit(.read(.primitives(namespace: namespace), sink))
+        }
+        stage.loop.advanceTime(by: .seconds(6))
+        clients.run()
+        let text: String =
+            "there are more than 1 latches, too many for one answer; ask for one namespace, or "
+            + "page by page with ListLatches of latchd.v1.Cluster"
+        #expect(sinks[0].failure == .overloaded(text))
+        #expect(!sinks[1].isWaiting && sinks[1].failure == nil)
+        #expect(sinks[2].failure == .overloaded("lists wait for more than 5000 ms on this node"))
+    }
+
     @Test("a turn takes calls, and answers reads, only until its time is over")
     func time() throws {
         let stage = try NodeStage(running: { InterruptedLoop($0) })

@@ -55,20 +55,17 @@ struct TroubleTests {
         let start = LogPosition(index: .zero, term: .zero)
         stage.hearLeader(term: 100, after: start, committed: 0)
         #expect(log.takeMessages() == ["notice: over: no leader"])
+        stage.links.areUp = true
+        stage.loop.advanceTime(by: .seconds(8))
+        #expect(
+            log.events.last?.metadata?["reason"]
+                == "enough nodes are connected, but they elect none: compare their logs")
     }
 
     /// Returns node 1 as the leader of three, with a command that waits for its disk.
     private func leaderWithHungDisk() throws -> NodeStage {
         let stage = try stage()
-        stage.links.areUp = true
-        stage.node.startOnLoop()
-        stage.wait { stage.node.raft.role == .preCandidate }
-        for isPreVote in [true, false] {
-            let vote = RequestVoteReply(
-                voteGranted: true, isPreVote: isPreVote, round: stage.node.raft.openRound)
-            stage.hear(
-                .raft(Message(from: ServerID(2), term: Term(1), body: .requestVoteReply(vote))))
-        }
+        stage.elect(in: 1)
         follow(stage, for: 200, storing: [2, 3])
         try #require(stage.node.status.readiness == .ready)
         stage.disk.isBusy = true
@@ -165,8 +162,10 @@ struct TroubleTests {
         #expect(!hasHandedOver(stage))
     }
 
-    @Test("a follower that is behind because of its disk sends its callers to other nodes")
-    func hungFollower() throws {
+    @Test(
+        "a follower that is behind because of its disk sends its callers to other nodes",
+        arguments: [false, true])
+    func hungFollower(awaitsRules: Bool) throws {
         let stage = try stage()
         stage.links.areUp = true
         stage.node.startOnLoop()
@@ -176,7 +175,8 @@ struct TroubleTests {
             stage.loop.advanceTime(by: .milliseconds(100))
         }
         let sink = ResultSink(loop: stage.loop, canAskElsewhere: true)
-        stage.node.submit(.command(.closeSession(.demo, .max), sink))
+        let caller: Caller = awaitsRules ? .client("shop") : .unchecked
+        stage.node.submit(.command(.closeSession(.demo, .max), sink), from: caller)
         stage.loop.advanceTime(by: .milliseconds(1))
         guard case .failed(let failure)? = sink.result else {
             Issue.record("\(String(describing: sink.result))")
@@ -190,6 +190,8 @@ struct TroubleTests {
         let loop: InterruptedLoop
 
         init(_ loop: InterruptedLoop) { self.loop = loop }
+
+        func latchDeleted(_ deleted: DeletedLatch) {}
         func termChanged(_ change: TermChange) {
             if change.isEnd { return }
             loop.skipped = loop.skipped + .milliseconds(30)
@@ -231,6 +233,40 @@ struct TroubleTests {
         #expect(stage.node.status.readiness == .ready)
         stage.loop.advanceTime(by: .seconds(15))
         #expect(stage.node.status.problems.isEmpty)
+    }
+
+    @Test("only a node with a slow disk tells the shortest TTL")
+    func slowDisk() throws {
+        let stage = try NodeStage.atNewestLevel()
+        #expect(stage.open(timeout: 60_000) > 0 && stage.grantLease(timeout: 9_000) > 0)
+        for _ in 0..<2 {
+            #expect(stage.ask { .status($0) }?.shortestTTLMilliseconds == nil)
+            stage.disk.isBusy = true
+            stage.node.submit(.command(.delete([]), ResultSink(loop: stage.loop)))
+            stage.loop.advanceTime(by: .milliseconds(300))
+            stage.disk.isBusy = false
+            stage.loop.run()
+        }
+        #expect(stage.ask { .status($0) }?.shortestTTLMilliseconds == 9_000)
+    }
+
+    @Test("a node whose loop stands still is not ready")
+    func stuckLoop() throws {
+        let stage = try NodeStage(running: { InterruptedLoop($0) })
+        let loop = try #require(stage.node.loop as? InterruptedLoop)
+        stage.node.startOnLoop()
+        #expect(stage.open() > 0 && stage.node.status.readiness == .ready)
+        loop.skipped = .seconds(2)
+        #expect(stage.node.status.readiness == .notReady)
+    }
+
+    @Test("a peer that breaks the protocol is named in a warning")
+    func violation() throws {
+        let stage = try stage()
+        stage.node.handle(.protocolViolation(ServerID(2), reason: "a frame is too long"))
+        let metadata = try #require(log.events.first?.metadata)
+        #expect(metadata["peer"] == "2" && metadata["reason"] == "a frame is too long")
+        #expect(log.takeMessages() == ["warning: peer broke the protocol"])
     }
 
     @Test(

@@ -80,6 +80,36 @@ struct HostileValueTests {
         #expect(server.raft.currentTerm == .zero)
     }
 
+    @Test("a server in the last term asks for no votes, and its timer does not spin (C21)")
+    func lastTerm() throws {
+        var server = try TestServer(restoring: PersistentState(currentTerm: Term(1 << 62)))
+        let effects = server.waitForTimer()
+        #expect(effects.allMessages.isEmpty && server.raft.role == .follower)
+        #expect(server.raft.deadline > server.now)
+    }
+
+    @Test("rare decisions say what has happened")
+    func words() {
+        let (two, three) = (TestServer.two, TestServer.three)
+        let rows: [(any CustomStringConvertible, String)] = [
+            (
+                Decision.lostMatch(two, matchIndex: LogIndex(9), now: LogIndex(4)),
+                "finds that 2 has entries only to 4, no longer to 9: did it lose its disk?"
+            ),
+            (
+                Decision.discardedSnapshot(lastIncludedIndex: LogIndex(5), reason: .staleTerm),
+                "does not use the snapshot at 5: its leader's term is over"
+            ),
+            (
+                ConfigurationObjection.fragile(voters: [two, three], silent: [three]),
+                "2 3 would remain, 3 silent"
+            ),
+            (ConfigurationObjection.fragile(voters: [two], silent: []), "2 would remain"),
+            (Instant(milliseconds: 7), "7"),
+        ]
+        for (value, text) in rows { #expect(value.description == text) }
+    }
+
     @Test(
         "entries that do not follow each other are not stored",
         arguments: [

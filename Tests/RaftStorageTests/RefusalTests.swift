@@ -43,6 +43,9 @@ struct RefusalTests {
         let directory = try TemporaryDirectory()
         mkdir(directory.data, 0o700)
         try #require(FileManager.default.createFile(atPath: directory.database, contents: nil))
+        #expect(throws: StorageFailure.bootstrapUnfinished(path: directory.database)) {
+            _ = try RaftStorage.read(directory: directory.data)
+        }
         #expect(refusal(directory) == .bootstrapUnfinished(path: directory.database))
         #expect(try read(directory, options: bootstrapping()) == PersistentState())
         #expect(try read(directory) == PersistentState())
@@ -55,6 +58,8 @@ struct RefusalTests {
         let copy = try directory.copyOfData()
         try FileManager.default.removeItem(atPath: directory.database)
         truncate(copy.database, 0)
+        let failure = try #require(refusal(copy))
+        #expect(throws: failure) { _ = try RaftStorage.read(directory: copy.data) }
         for options in [StorageOptions(), bootstrapping()] {
             for place in [directory, copy] {
                 guard case .databaseVanished = refusal(place, options: options) else {
@@ -362,6 +367,28 @@ struct RefusalTests {
         #expect(failure.description.contains(reason), "\(failure)")
     }
 
+    @Test("a row with impossible values is refused, although its checksum fits")
+    func impossibleRows() throws {
+        func owner(_ server: Int64) -> [SQLValue] {
+            [.integer(1), .text("test"), .integer(server), .text(""), .blob([])]
+        }
+        let state = StateRow(firstIndex: LogIndex(8), lastIndex: LogIndex(10))
+        let rows: [(Table, [SQLValue], String)] = [
+            (.identity, owner(0), "it has no server"),
+            (.identity, owner(65_536), "server_id has an impossible value"),
+            (.log, [.integer(1), .integer(0), .blob([])], "last_index: 0 is before 1"),
+            (.state, state.values, "the log from 8 to 10 does not reach the snapshot at 0"),
+        ]
+        for (table, values, reason) in rows {
+            let directory = try prepared()
+            let database = try Database(path: directory.database)
+            try Insertion(into: table, of: database, replaces: true).run(values)
+            try database.close()
+            let failure = try #require(refusal(directory))
+            #expect(failure.description.contains(reason), "\(failure)")
+        }
+    }
+
     @Test("a missing run in the middle of the log is a gap")
     func gap() throws {
         let directory = try prepared([firstStep(vote(1), entries(1...4))])
@@ -405,6 +432,11 @@ struct RefusalTests {
                 continue
             }
         }
+        // The last four bytes are the CRC-32C of the text.
+        let text: [UInt8] = Array("123456789".utf8) + [0xE3, 0x06, 0x92, 0x83]
+        try Data(text).write(to: URL(fileURLWithPath: damaged.watermark))
+        let reason = "magic: this is not a watermark of latchd"
+        #expect(refusal(damaged) == .watermarkDamaged(path: damaged.watermark, reason: reason))
     }
 
     @Test("every refusal says what, where and what to do")
@@ -416,6 +448,17 @@ struct RefusalTests {
                 + "If the cluster is new, start this server once with --bootstrap; "
                 + "if the cluster exists, start it with --join. "
                 + "The Debian package does that with latchd-bootstrap and latchd-bootstrap --join.")
+        let rows: [(StorageFailure, String)] = [
+            (.bootstrapUnfinished(path: "/d"), "first commit. Start it again with the same flag"),
+            (.databaseLocked(path: "/d"), "/d is open in another program. Close that program"),
+            (.foreignDatabase(path: "/d", reason: "x"), "/d is not a database of latchd: x. Write"),
+            (.foreignOwner(paths: ["/d"], owner: 0, user: 7), "user 7. Give the directory"),
+            (
+                .foreignOwner(paths: ["/d", "/e"], owner: 5, user: 7),
+                "User 5 owns /d and /e, but this process runs as user 7. Run as that user"
+            ),
+        ]
+        for (other, words) in rows { #expect(other.description.contains(words), "\(other)") }
     }
 }
 

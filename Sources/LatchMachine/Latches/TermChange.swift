@@ -13,7 +13,7 @@ package struct TermChange: Sendable {
     package var gapMilliseconds: UInt64 = 0
     package var overlapBoundMilliseconds: UInt64 = 0
     /// The term that the entry has ended, unless its holder left unasked and reported no failure.
-    package var unusualEnds: [TermRecord] = []
+    package let unusualEnds: [TermRecord]
 
     package var isByCrash: Bool { unusualEnds.contains { $0.isCrashed } }
 }

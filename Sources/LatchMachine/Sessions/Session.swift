@@ -79,7 +79,7 @@ struct EarlyCommand: Sendable {
     let requestID: UInt64
     let command: SessionCommand
     /// Whether its answer will leave out the state of the latch.
-    var isBrief = false
+    let isBrief: Bool
 }
 
 /// Request ids that became void when a gap was closed. Commands with these ids are never applied.

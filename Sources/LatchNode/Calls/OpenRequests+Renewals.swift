@@ -1,4 +1,3 @@
-import DequeModule
 import LatchMachine
 import PeerTransport
 import RaftCore
@@ -40,10 +39,6 @@ extension OpenRequests {
             guard waited(deadline) >= min(max(timeout / 5, 50), 1_000) else { return false }
             outbox.complete(sink, with: .failed(.outcomeUnknown))
             return true
-        }
-        delayed.removeAll { one in
-            guard case .renew(let renewal, let sink) = one.submission.request else { return false }
-            return givesUp(renewal, sink, one.deadline)
         }
         for call in calls.all {
             guard case .renewals(var batch) = call.waiter else { continue }

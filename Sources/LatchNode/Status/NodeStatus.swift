@@ -5,7 +5,7 @@ package import RaftCore
 package struct NodeStatus: Sendable {
     package var raft: Status
     package var sessions: Int
-    package var leases = 0
+    package var leases: Int
     /// The acquisitions of all leases. `sessions` includes them.
     package var acquisitions = 0
     package var renewalsPerSecond = 0

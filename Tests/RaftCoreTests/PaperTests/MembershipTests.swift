@@ -1,3 +1,4 @@
+import LatchCoding
 import RaftCore
 import Testing
 
@@ -93,6 +94,11 @@ struct MembershipTests {
             effects.decisions == [.ignoredMessage(from: Self.two, reason: .malformedEntries)])
         let state = PersistentState(currentTerm: Term(1), entries: [entry])
         #expect(throws: RestoreFailure.brokenLog) { _ = try TestServer(restoring: state) }
+        var twice: [UInt8] = ClusterConfiguration.three.encoded()
+        // This is the last byte of the first id.
+        twice[14] = 2
+        let failure = DecodingFailure.invalid(field: "members", reason: "they are not in order")
+        #expect(throws: failure) { try ClusterConfiguration(decoding: twice) }
     }
 
     // MARK: Changes by a leader
@@ -126,6 +132,15 @@ struct MembershipTests {
         let server = try TestServer.servingLeader(size: 5)
         let two = server.raft.configuration.without(ServerID(4)).without(ServerID(5))
         #expect(server.raft.objection(to: two) == .severalVoters)
+    }
+
+    @Test("a cluster has at most 32 members", arguments: [32, 33] as [UInt16])
+    func mostMembers(count: UInt16) throws {
+        let raft = try TestServer.servingLeader().raft
+        let new: [Member] = (4...count).map { Member(id: raft.nextID(for: $0), kind: .observer) }
+        let next = raft.configuration.with(members: raft.configuration.members + new)
+        let isRefused: Bool = raft.objection(to: next) == .tooManyMembers
+        #expect(isRefused == (count == 33))
     }
 
     /// openraft PR 2002, RedisRaft #2: an empty node replayed old members and elected itself.

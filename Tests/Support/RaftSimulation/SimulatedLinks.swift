@@ -60,6 +60,8 @@ final class SimulatedLinks: PeerLinks {
         for target in links.indices where links[target].level < level { takeDown(target) }
     }
 
+    func visit(_ nodes: [PeerTransport.Peer]) {}
+
     func send(_ frame: PeerFrame, to server: ServerID) -> Bool {
         simulation.noteSend(frame, to: server, by: process)
         guard let target = simulation.positions[server], target != process.position,

@@ -54,6 +54,7 @@ package final class StageLinks: PeerLinks {
     package func start() async throws {}
     package func shutdown() async {}
     package func flush() {}
+    package func visit(_ nodes: [PeerTransport.Peer]) {}
     package func isConnected(_ server: ServerID) -> Bool { areUp || wires[server] != nil }
     package func connect(to peers: [PeerTransport.Peer], level: UInt8) { self.peers = peers }
 
