@@ -126,5 +126,12 @@ struct LatchTestingTests {
             }
             #expect(text.contains(cause))
         }
+        let start = Task { _ = try await LatchTestServer(program: silent) }
+        start.cancel()
+        await #expect(throws: CancellationError.self) { try await start.value }
+        try "#!/nowhere\n".write(toFile: silent, atomically: true, encoding: .utf8)
+        chmod(silent, 0o700)
+        let text = await failure { _ = try await LatchTestServer(program: silent) }
+        #expect(text.hasSuffix("did not start: No such file or directory"))
     }
 }

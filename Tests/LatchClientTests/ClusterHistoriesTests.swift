@@ -127,6 +127,9 @@ struct ClusterHistoriesTests {
         known.record(nil, of: endpoints[1])
         #expect(known.hasSuccessor)
         known.record(node(1, life: 8, disks: [1: 0xB1], isReady: false), of: endpoints[0])
+        #expect(
+            known.objection(to: endpoints, named: "a")?.attempts.map(\.reason)
+                == ["node 1 has another log than this client has used, and no leader"])
         #expect(known.isMixed && !known.hasSuccessor)
         known.record(node(1, life: 8, disks: [1: 0xB1]), of: endpoints[0])
         known.adoptSuccessor()

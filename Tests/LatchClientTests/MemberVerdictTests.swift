@@ -120,4 +120,13 @@ struct MemberVerdictTests {
         #expect(stop([1], [Sample.node(2, leader: nil)]) == .noMajority)
         #expect(stop([1], []) == .noAnswer)
     }
+
+    @Test("without the leader's answer, the follower that knows most speaks", arguments: [0, 1])
+    func witness(place: Int) {
+        var nodes: [NodeStatus] = Array(cluster(voters: 5)[1...2])
+        nodes[place].commitIndex = 101
+        nodes[place].members[4].isLinked = false
+        let cause = "Node 5: it does not answer, and node \(place + 2) has no link to it."
+        #expect(Sample.status(nodes).judge(awaiting: [5]).lines == ["Not done.", cause])
+    }
 }

@@ -293,6 +293,10 @@ struct ModeTests {
         #expect(book.drain(of: 5, at: start + long / 2)?.remaining == long / 2)
         #expect(book.drain(of: 5, at: start + long * 2)?.remaining == .zero)
         #expect(book.drain(of: 6, at: start) == nil)
+        for token in UInt64(6)...21 {
+            book.note(Drain(.eviction, fencingToken: token, remaining: long), at: start)
+        }
+        #expect(book.kind(of: 5) == nil && book.kind(of: 6) == .eviction)
     }
 
     @Test("views show the modes, and a time that runs is no change")
@@ -318,5 +322,17 @@ struct ModeTests {
             .with { ($0.shared, $0.drainEnd, $0.preempted) = (true, .forced, true) })
         #expect(term.isShared && term.isPreempted && term.drainEnd == .forced)
         #expect(term != LatchTerm(Latchd_V1_Term()))
+    }
+
+    @Test("records of drains differ by each field, and by the bytes of their names")
+    func records() {
+        let wires: [Latchd_V1_DrainRecord] = [
+            .init(), .with { $0.kind = .eviction }, .with { $0.logTimeMs = 1 },
+            .with { $0.wallTimeMs = 1 }, .with { $0.calledOff = true }, .with { $0.inPause = true },
+            .with { $0.participant = "\u{E9}" }, .with { $0.by = "\u{E9}" },
+            .with { $0.by = "e\u{301}" },
+        ]
+        let records = wires.map { LatchTerm.DrainRecord($0) }
+        #expect(records.compactMap { records.firstIndex(of: $0) } == Array(records.indices))
     }
 }

@@ -1,5 +1,8 @@
 import ClusterSharing
 import Foundation
+import GRPCCore
+import LatchAPI
+import LocalMachine
 import NIOCore
 import NIOPosix
 import Sockets
@@ -146,5 +149,20 @@ struct NodeLinkTests {
             #expect(hold.grant != nil)
             await client.shutdown()
         }
+    }
+
+    @Test("a call with gRPC's default options waits until its node listens")
+    func waitsForReady() async throws {
+        let node = ScriptedNode()
+        let transport = NodeTransport(endpoint: try #require(Endpoint(node.endpoint)))
+        let stub = Latchd_V1_Cluster.Client(wrapping: GRPCClient(transport: transport))
+        let call = Task<Latchd_V1_StatusResponse, any Error> {
+            try await stub.status(Latchd_V1_StatusRequest())
+        }
+        try await until("a failed attempt") { transport.lastFailure != nil }
+        try await node.start()
+        #expect(try await call.value.cluster == "test")
+        await transport.close()
+        await node.stop()
     }
 }

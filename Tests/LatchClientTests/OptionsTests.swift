@@ -1,4 +1,5 @@
 import ClusterSharing
+import Foundation
 import LatchAPI
 import LocalMachine
 import Testing
@@ -94,5 +95,33 @@ struct OptionsTests {
                 #expect(refusal?.code == .grantLost)
             }
         }
+    }
+
+    @Test("a reference to the older form of hold sends its slots and its interval")
+    func reference() async throws {
+        try await ScriptedLeases.with { leases, _, cluster in
+            let hold = cluster.hold(_:namespace:participant:ttl:slots:minimumInterval:)
+            try await hold("a", "n", "p", long, 3, .zero).leave()
+            try await hold("a", "n", "p", long, 1, .seconds(7)).leave()
+            let sent = leases.seen.acquires
+            #expect(sent.map(\.slots) == [3, 1])
+            #expect(sent.map(\.minIntervalMs) == [0, 7_000])
+            #expect(sent[0].latch.namespace == "n" && sent[0].participant == "p")
+        }
+    }
+
+    @Test("wrong endpoints and an unreadable file of them are invalid arguments")
+    func endpoints() throws {
+        for (text, cause) in [("HTTPS://a:1", "asks for TLS"), ("a:1/b", "has a path")] {
+            let error = #expect(throws: LatchError.self) { try LatchCluster(endpoints: [text]) }
+            #expect(error?.code == .invalidArgument && error?.message.contains(cause) == true)
+        }
+        let folder = FileManager.default.temporaryDirectory.path + "/latchd-list-\(UUID())"
+        try FileManager.default.createDirectory(
+            atPath: folder + "/endpoints", withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: folder) }
+        let error = #expect(throws: LatchError.self) { try DefaultEndpoints.named(in: folder) }
+        #expect(error?.code == .invalidArgument)
+        #expect(error?.message.hasPrefix("\(folder)/endpoints cannot be read") == true)
     }
 }

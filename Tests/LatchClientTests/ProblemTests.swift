@@ -63,4 +63,16 @@ struct ProblemTests {
         #expect(lines[3].hasSuffix("SILENT for 4.0 s, and is being replaced"), "\(lines)")
         #expect(lines.last == "Voters: 3. The cluster wants 5.")
     }
+
+    @Test("without the leader's answer, only a follower that has got the write can stall")
+    mutating func stalledFollower() {
+        nodes.removeFirst()
+        for place in nodes.indices { nodes[place].durableIndex = 100 }
+        nodes[0].lastLogIndex = 101
+        var tried = status
+        let stalled = tried.stalled(at: 101, since: status)
+        #expect(stalled == [2])
+        tried.trial = ClusterStatus.Trial(stalled: stalled, time: .seconds(2))
+        #expect(tried.problems(of: 2).map(\.text) == ["the disk has not stored a write in 2000 ms"])
+    }
 }

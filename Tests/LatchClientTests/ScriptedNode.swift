@@ -45,12 +45,15 @@ final class ScriptedNode: Sendable {
     private let state = Mutex(State())
     private let script: @Sendable (Int) -> JoinAnswer
     private let leases: ScriptedLeases?
+    /// These go before the usual methods.
+    private let overrides: [Method]
 
     /// - Parameter script: Returns the answer to a Join. Joins count from 1.
     init(
         _ script: @escaping @Sendable (Int) -> JoinAnswer = { _ in .holding(token: 5) },
-        leases: ScriptedLeases? = nil
+        leases: ScriptedLeases? = nil, overrides: [Method] = []
     ) {
+        self.overrides = overrides
         self.leases = leases
         self.script = script
     }
@@ -67,7 +70,7 @@ final class ScriptedNode: Sendable {
             refusal: GRPCStatus(.failedPrecondition, "another cluster"),
             trailers: [("latchd-reason", "other-cluster"), ("latchd-cluster", cluster)])
         let server = GRPCServer(
-            methods: methods, settings: settings, group: group, onEvent: { _ in })
+            methods: overrides + methods, settings: settings, group: group, onEvent: { _ in })
         _ = try await server.start()
         state.withLock { state in
             (state.server, state.cluster) = (server, cluster)

@@ -1,4 +1,6 @@
+import ArgumentParser
 import Foundation
+import LatchNode
 import Logging
 import RaftCore
 import RaftStorage
@@ -42,6 +44,8 @@ struct ExitStatusTests {
         persist.resetsLog = true
         storage.persist(persist)
         storage.close()
+        let verdict = #expect(throws: StartFailure.self) { _ = try StoredState.read(folder.path) }
+        #expect(verdict?.status == .damagedData)
 
         let server = Server(
             file: "node.yaml", configuration: configuration, bootstrap: false,
@@ -54,5 +58,32 @@ struct ExitStatusTests {
             #expect(failure.message.contains(folder.path))
             #expect(failure.message.contains("CHANGELOG.md"))
         }
+    }
+
+    @Test("the status of a storage failure says where the remedy lies")
+    func storageFailures() {
+        let cases: [(StorageFailure, ExitStatus)] = [
+            (.symbolicLink(path: "a"), .cannotCreateData),
+            (.libraryTooOld(found: "1", minimum: "2"), .systemError),
+            (.diskFull(path: "a", detail: ""), .diskFailure),
+            (.invalidPersist(id: PersistID(1), reason: ""), .invariantViolated),
+        ]
+        for (failure, status) in cases { #expect(ExitStatus(failure) == status) }
+    }
+
+    @Test("a restore writes nothing while the clock is behind the data")
+    func earlyClock() throws {
+        let folder = FileManager.default.temporaryDirectory.path + "/latchd-exit-\(UUID())"
+        let settings = try load(smallest.replacingOccurrences(of: "/data", with: folder))
+        let file = try ConfigurationOption.parse(["--config", "node.yaml"])
+        let beginning = Beginning(
+            machine: try StoredState(PersistentState()).machine, former: nil, term: .zero,
+            lives: [], newestTimeMilliseconds: 3_800_000_000_000)
+        let failure = #expect(throws: StartFailure.self) {
+            try beginning.write(for: settings.configuration, from: file)
+        }
+        #expect(failure?.status == .systemError)
+        #expect(failure?.message.contains("but it is later than 2090-") == true)
+        #expect(!FileManager.default.fileExists(atPath: folder))
     }
 }

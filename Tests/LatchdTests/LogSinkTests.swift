@@ -1,5 +1,8 @@
 import Foundation
+import LatchCertificates
+import LocalMachine
 import Logging
+import Sockets
 import Testing
 
 @testable import latchd
@@ -16,6 +19,27 @@ struct LogSinkTests {
         sink.close()
         try pipe.fileHandleForWriting.close()
         return String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+    }
+
+    @Test("the watch of the certificates logs one that is near its end")
+    func nearEnd() async throws {
+        let path = FileManager.default.temporaryDirectory.path + "/latchd-log-\(UUID())"
+        try "".write(toFile: path, atomically: false, encoding: .utf8)
+        defer { try? FileManager.default.removeItem(atPath: path) }
+        let file = try #require(FileHandle(forWritingAtPath: path))
+        let sink = LogSink(descriptor: file.fileDescriptor)
+        let logger = NodeConfiguration.Log().logger(label: "test", sink: sink)
+        let life: Range<Int> = -7_776_000..<300_000
+        let own = try credentials(.node(1), by: Authority(cluster: "demo"), lasting: life)
+        let watch = Task { await CertificateWatch(credentials: own, logger: logger).run() }
+        let isLogged = try await comesTrue {
+            try String(contentsOfFile: path, encoding: .utf8).contains("node 1 ends in 3 days")
+        }
+        watch.cancel()
+        await watch.value
+        #expect(isLogged && sink.flush(atMost: 60))
+        sink.close()
+        try file.close()
     }
 
     @Test("lines come out in order, and flush waits for them")

@@ -1,5 +1,4 @@
 import Foundation
-import LatchNode
 import Logging
 import NIOCore
 import NIOEmbedded
@@ -10,6 +9,7 @@ import Sockets
 import Stage
 import Testing
 
+@testable import LatchNode
 @testable import latchd
 
 @Suite("The service manager gets reports about the node (sd_notify)")
@@ -84,6 +84,10 @@ struct ServiceManagerTests {
         #expect(!first.contains("READY=1"))
         for _ in 0..<5 { #expect(node.beat(receiver) == ["WATCHDOG=1"]) }
         #expect(node.beat(receiver) == ["WATCHDOG=1", "READY=1"])
+        var status = node.node.status
+        status.problems = [NodeProblem(kind: .disk, text: "it hangs")]
+        let line = ServiceManager.line(status, members: 1)
+        #expect(line == "not ready: a problem with disk, Raft term 0")
     }
 
     @Test("a hanging loop does not feed the watchdog until it continues")

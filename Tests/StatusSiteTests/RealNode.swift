@@ -32,7 +32,8 @@ final class RealNode: Sendable {
     ///   - isTrial: Whether their sites serve strangers too.
     static func start(
         _ count: Int, with authority: Authority? = nil, as own: LiveCredentials? = nil,
-        isOpen: Bool = false, isTrial: Bool = false, isAtNewestLevel: Bool = false
+        isOpen: Bool = false, isTrial: Bool = false, isAtNewestLevel: Bool = false,
+        patience: TimeAmount = .minutes(5)
     ) async throws -> [RealNode] {
         let ports = FreePorts.take(count)
         let authority = try authority ?? Authority(cluster: "site")
@@ -44,14 +45,14 @@ final class RealNode: Sendable {
                     position, ports, site: address.flatMap { Endpoint($0) } ?? .loopback(port: 0),
                     own ?? credentials(.node(UInt16(position + 1)), by: authority),
                     isTrial: isTrial,
-                    isAtNewestLevel: isAtNewestLevel))
+                    isAtNewestLevel: isAtNewestLevel, patience: patience))
         }
         return nodes
     }
 
     private init(
         _ position: Int, _ ports: [Int], site endpoint: Endpoint, _ credentials: LiveCredentials,
-        isTrial: Bool, isAtNewestLevel: Bool
+        isTrial: Bool, isAtNewestLevel: Bool, patience: TimeAmount
     ) async throws {
         let id = ServerID(UInt16(position + 1))
         let members = ports.enumerated().map { index, port in
@@ -93,7 +94,7 @@ final class RealNode: Sendable {
         var settings = SiteSettings(endpoint: endpoint, cluster: "site", version: "1.2.3")
         settings.credentials = credentials
         settings.servesStrangers = isTrial
-        settings.patience = .minutes(5)
+        settings.patience = patience
         site = StatusSite(settings: settings, node: node, terms: terms, edge: edge)
         port = try await site.start()?.port ?? 0
     }

@@ -73,6 +73,8 @@ struct SiteJobTests {
         _ = await node.apply(.changeRules(of: 0, adding: [rule], removing: []))
         let admin = try credentials(.client("admin"), by: authority)
         #expect(try await node.scrape(with: count + "0", as: admin).contains("secret"))
+        let peer = try credentials(.node(2), by: authority)
+        #expect(try await node.scrape(with: count + "0", as: peer).contains("secret"))
         let page = try await node.scrape(with: count + "1", as: reader)
         #expect(page.contains(#"latch="ours",kind="late"} 1"#) && !page.contains("secret"))
         await node.stop()

@@ -3,6 +3,7 @@ import LatchCertificates
 import LatchMachine
 import LatchNode
 import LocalMachine
+import NIOPosix
 import RaftCore
 import Sockets
 import Testing
@@ -68,6 +69,12 @@ struct SiteTests {
             identity: "prometheus", right: .observe, namespace: "*", latch: "*")
         _ = await nodes[0].apply(.changeRules(of: 0, adding: [rule], removing: []))
         #expect(try await nodes[0].get("/", as: client).status == 200)
+        let member = Member(id: ServerID(1), status: "0.0.0.0:\(nodes[0].port)")
+        var peer = SiteSettings(endpoint: .loopback(port: 0), cluster: "site", version: "1")
+        peer.credentials = try credentials(.node(2), by: authority)
+        try await until("another node reads the site") {
+            await PeerPages.read([member], MultiThreadedEventLoopGroup.singleton, peer)[1] != nil
+        }
         await nodes[0].stop()
     }
 
