@@ -2,6 +2,7 @@ import CommandGuard
 import Foundation
 import LatchClient
 import LatchConsole
+import LatchFiles
 
 /// Measures how long a disk needs to make small writes durable.
 struct DiskProbe {
@@ -24,7 +25,7 @@ struct DiskProbe {
         var samples: [Duration] = []
         for _ in 0..<count {
             let start = ContinuousClock.now
-            guard write(descriptor, page, page.count) == page.count, fsync(descriptor) == 0 else {
+            guard FileBytes.send(page, to: descriptor) == 0, fsync(descriptor) == 0 else {
                 throw failure()
             }
             samples.append(ContinuousClock.now - start)
