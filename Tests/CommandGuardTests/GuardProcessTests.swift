@@ -274,6 +274,7 @@ struct GuardProcessTests {
         for words in ["guard", "Argument list too long", "shorten them"] {
             #expect(long.contains(words), "\(long)")
         }
+        #expect(RunFailure("cannot start", errno: ENOMEM).message.hasSuffix("(MemoryMax)."))
     }
 
     // MARK: The process that becomes the command

@@ -1,5 +1,6 @@
 import Foundation
 import LocalMachine
+import SeededRandom
 import Testing
 
 @testable import CommandGuard
@@ -93,5 +94,20 @@ struct ProgramTests {
     func fit(making: String, name: String) async throws {
         let (end, code) = try await both(making, name)
         #expect(end == nil && code == 0)
+    }
+
+    @Test("a guard that ends during the check is an obstacle")
+    func death() async {
+        let (reports, output) = AsyncStream<GuardReport>.makeStream()
+        output.finish()
+        let end: RunEnd? = await GuardLink.obstacle(in: (reports, output))
+        #expect(end == .failed(RunCore.earlyDeath))
+    }
+
+    @Test("a check that hangs is given up", .enabled(if: effort(short: false, long: true)))
+    func hang() async {
+        let (reports, output) = AsyncStream<GuardReport>.makeStream()
+        let end: RunEnd? = await GuardLink.obstacle(in: (reports, output))
+        #expect(end == .failed("the files of the command could not be read within 30 s"))
     }
 }

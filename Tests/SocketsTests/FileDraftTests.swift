@@ -60,4 +60,14 @@ struct FileDraftTests {
             #expect(try FileManager.default.destinationOfSymbolicLink(atPath: path) == "loop")
         }
     }
+
+    @Test("a directory and a path with a zero byte cannot be read")
+    func unreadable() {
+        for (path, words) in [("/", "Is a directory"), ("/dev/null\0x", "zero byte")] {
+            let failure = #expect(throws: FileBytes.Failure.self) {
+                try FileBytes.read(path, atMost: 1)
+            }
+            #expect(failure?.message.hasSuffix(words) == true)
+        }
+    }
 }

@@ -1,7 +1,10 @@
 """Tests `latchctl guard` on real processes."""
+import contextlib
 import json
 import os
+import resource
 import select
+import shutil
 import signal
 import socket
 import struct
@@ -63,8 +66,9 @@ class GuardStage(Stage):
     def guarded(self, line="latchctl guard --"):
         self.guard = self.start(f"exec {line} {PUPPET} test 2> errors")
         program = Puppet(self)
-        self.path = program.do("os.environ['LATCHD_GUARD']")
-        self.stack.callback(Path(self.path).unlink, missing_ok=True)
+        self.path = program.do("os.environ.get('LATCHD_GUARD')")
+        if self.path:
+            self.stack.callback(Path(self.path).unlink, missing_ok=True)
         return program
 
     def lease(self):
@@ -393,3 +397,95 @@ def test_process_1_collects_orphans_and_ends_the_rest(stage, guard):
 def test_pids_of_other_namespaces_do_not_count(stage):
     assert "another pid namespace" in stage.guarded(f"latchctl guard -- {NAMESPACE}").tell("1 a\n")
     stage.type(f"{NAMESPACE} latchctl guard -- sh -c 'exit 7'", 7, "another pid namespace")
+
+
+def test_a_stopped_parent_of_an_owned_program_is_continued(stage):
+    program = stage.guarded(MIXED)
+    os.kill(facts(program.pid)[2], signal.SIGSTOP)
+    program.link.sendall(b"os._exit(7)\n")
+    assert stage.guard.wait(PATIENCE) == 7
+
+
+def test_a_drain_in_mixed_mode_reaches_only_the_command(stage):
+    command = stage.guarded("latchctl run --ttl 1h --kill-mode mixed --participant server drained --")
+    child = command.fork()
+    stage.start("latchctl evict drained server --drain 1h")
+    assert [command.do("next_signal()")[0] for _ in range(2)] == [signal.SIGTERM, signal.SIGCONT]
+    assert child.do("list(signal.sigpending())") == []
+
+
+def test_a_killed_run_finds_another_session_deep_in_its_tree(stage):
+    last = stage.guarded("latchctl run --ttl 1h deep --")
+    for _ in range(33):
+        last = last.fork()
+    last.do("os.setsid()")
+    stage.guard.kill()
+    assert last.do("next_signal()")[0] == signal.SIGTERM
+
+
+def test_too_many_holders_and_a_false_ticket_are_told(stage):
+    master = stage.guarded("prlimit --nofile=64 latchctl guard --timeout 1s --")
+    workers = [master.fork() for _ in range(17)]
+    answers = [one.tell(f"{one.pid} {one.pid}\n") for one in workers]
+    assert answers == ["ok\n"] * 16 + ["refused: the guard watches at most 16 processes\n"]
+    workers[0].kill()
+    stage.await_words("crash_ticket is damaged")
+
+
+@contextlib.contextmanager
+def without_files(pid):
+    """The process can open nothing. `poll` takes no more descriptors than the limit."""
+    limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, (4, limits[1]))
+    try:
+        yield
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
+
+
+def test_a_blind_guard_reports_nothing(stage):
+    master = stage.guarded()
+    # The first report starts the threads, which need descriptors.
+    stage.await_crash(master.fork().hold().kill())
+    holder = master.fork().hold()
+    with without_files(stage.guard.pid):
+        holder.kill()
+        stage.await_words("/proc does not show whether it has left children")
+        assert not stage.has_crashed(holder)
+    stage.await_crash(holder)
+
+
+@pytest.mark.parametrize(("victim", "words"), [("guard", "latchctl cannot read /proc"), ("command", "ending them: unknown")])
+def test_a_blind_run_keeps_its_latch_while_a_daemon_lives(stage, victim, words):
+    command = stage.guarded(f"latchctl run --ttl 1h --kill-grace 200ms blind-{victim} --")
+    daemon = command.fork(is_daemon=True)
+    pid = command.pid if victim == "command" else facts(command.pid)[2]
+    with without_files(facts(pid)[2]):
+        os.kill(pid, signal.SIGKILL)
+        stage.await_words(words)
+        assert stage.nodes.participants(f"blind-{victim}")
+    stage.guard.wait(PATIENCE)
+    assert daemon.link.recv(1) == b""
+
+
+def test_no_command_starts_without_a_new_guard(stage):
+    key = stage.join("unguarded")
+    run = stage.start("exec latchctl run --ttl 1h unguarded -- true")
+    assert any("waiting" in line for line in run.stdout)
+    with without_files(run.pid):
+        guard = int(stage.type(f"cat /proc/{run.pid}/task/*/children"))
+        os.kill(guard, signal.SIGKILL)
+        until("the end of the guard", PATIENCE, lambda: facts(guard)[1] == "Z")
+        stage.call("LatchService/Release", **key)
+        assert run.wait(PATIENCE) == 125
+    assert "cannot make a pipe to the guard" in run.stdout.read()
+
+
+def test_a_command_goes_on_without_its_deadline_file(stage):
+    command = stage.guarded("latchctl run --ttl 8s unfiled --")
+    folder = Path(command.do("os.environ['LATCHD_DEADLINE_FILE']")).parent
+    until("the removal", PATIENCE, lambda: shutil.rmtree(folder, ignore_errors=True) or not folder.exists())
+    stage.await_words(f"WARNING: cannot write {folder}/deadline.json: No such file")
+    command.link.sendall(b"os._exit(7)\n")
+    assert stage.guard.wait(PATIENCE) == 7
