@@ -200,7 +200,7 @@ final class Lease {
             for (int first = 0; first == 0 || first < all.size(); first += MOST_CLAIMS) {
                 List<Place> named = all.subList(first, Math.min(all.size(), first + MOST_CLAIMS));
                 Route.Call call = call("Renew", new Json().put("grants", named.stream().map(Place::claim).toList()));
-                confirm(named, new Renewal(call, earliestDeadline()).run(Clock.now() + 30_000));
+                new Renewal(call, earliestDeadline()).renew(named);
             }
         } catch (LatchException failure) {
             note(failure);
@@ -338,10 +338,44 @@ final class Lease {
         private final long due;
         private int turns;
         private boolean hasJumped;
+        /** The grants that wait for the first answer, or null. */
+        private volatile List<Place> named;
 
         Renewal(Route.Call call, long due) {
             super(client.routes, Lane.RENEWAL, call, race);
             this.due = due;
+        }
+
+        void renew(List<Place> grants) throws InterruptedException {
+            named = grants;
+            try {
+                confirmOnce(run(Clock.now() + 30_000));
+            } finally {
+                named = null;
+            }
+        }
+
+        /** An answer counts at once. In a starved JVM, the racing thread may need seconds to start or end a try. */
+        @Override
+        void deliver(Route.Reply reply) {
+            synchronized (Lease.this) {
+                super.deliver(reply);
+                try {
+                    confirmOnce(reply);
+                } catch (LatchException malformed) {
+                    // The racing thread meets it too.
+                }
+            }
+        }
+
+        private void confirmOnce(Route.Reply reply) {
+            synchronized (Lease.this) {
+                List<Place> grants = named;
+                if (grants != null && reply.failure() == null) {
+                    confirm(grants, reply);
+                    named = null;
+                }
+            }
         }
 
         @Override

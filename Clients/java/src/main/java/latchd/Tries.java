@@ -70,6 +70,11 @@ class Tries {
         return false;
     }
 
+    /** Runs in the thread that has read the reply. */
+    void deliver(Route.Reply reply) {
+        replies.add(reply);
+    }
+
     /** Returns the first answer. Throws a final refusal, or UNAVAILABLE at the end of the time. */
     final Route.Reply run(long until) throws InterruptedException {
         try {
@@ -177,7 +182,7 @@ class Tries {
             tellRace(rules -> rules.sent(tries, Clock.now()));
             chosen.forEach(route -> open.put(route, tries));
             chosen.forEach(route -> route.isLent = lane != Lane.RENEWAL);
-            chosen.forEach(route -> route.start(call, replies::add));
+            chosen.forEach(route -> route.start(call, this::deliver));
         }
     }
 

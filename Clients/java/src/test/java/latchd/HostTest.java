@@ -463,6 +463,24 @@ class HostTest extends Fixture {
     }
 
     @Test
+    void aRenewalCountsWhileItsRacingThreadStandsStill() throws Exception {
+        Grant grant = client.acquire(name, LONG);
+        long before = grant.place.deadline();
+        CompletableFuture<Void> mayAnswer = new CompletableFuture<>();
+        relay.on("Renew", request -> {
+            mayAnswer.join();
+            return request.forward();
+        });
+        pass(Clock.now());
+        grant.place.lease.renewSoon();
+        until(() -> !relay.seen("Renew").isEmpty());
+        synchronized (client.routes) {
+            mayAnswer.complete(null);
+            until(() -> grant.place.deadline() > before);
+        }
+    }
+
+    @Test
     void anElectionWithoutThreadsTellsItsEnd() {
         limitThreads(client, 1);
         LeaderLatch election = new LeaderLatch(client, name, LONG);

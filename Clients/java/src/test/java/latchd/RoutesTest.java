@@ -19,15 +19,14 @@ import org.junit.jupiter.api.Test;
 /** The test plays a balancer, and decides which connection gets an answer. */
 class RoutesTest {
     private static final int PATIENCE = 60_000;
+    private static final byte[] ANSWER = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}".getBytes(UTF_8);
     private volatile boolean isWanted = true;
 
     @Test
     void theRenewalsCloseASilentConnectionThatACallHasBorrowed() throws Exception {
         Threads threads = new Threads();
-        try (ServerSocket balancer = new ServerSocket(0, 1000, InetAddress.getByName("127.0.0.1"))) {
-            balancer.setSoTimeout(PATIENCE);
-            Routes routes = new Routes(List.of("127.0.0.1:" + balancer.getLocalPort()), new Tls(null), null, threads);
-            routes.setUser(this, true);
+        try (ServerSocket balancer = listen()) {
+            Routes routes = routes(balancer, threads);
             try (Socket first = renew(routes, balancer)) {
                 FutureTask<Route.Reply> call = start(routes, Lane.CALL, "Get", 10);
                 assertTrue(request(first).contains("/Get "));
@@ -44,10 +43,8 @@ class RoutesTest {
     @Test
     void onlyTheWinOfANewConnectionLetsACrowdDialFreely() throws Exception {
         Threads threads = new Threads();
-        try (ServerSocket balancer = new ServerSocket(0, 1000, InetAddress.getByName("127.0.0.1"))) {
-            balancer.setSoTimeout(PATIENCE);
-            Routes routes = new Routes(List.of("127.0.0.1:" + balancer.getLocalPort()), new Tls(null), null, threads);
-            routes.setUser(this, true);
+        try (ServerSocket balancer = listen()) {
+            Routes routes = routes(balancer, threads);
             try (Socket open = renew(routes, balancer)) {
                 long now = Clock.now();
                 assertTrue(routes.turns.take(0, now));
@@ -71,12 +68,28 @@ class RoutesTest {
         }
     }
 
+    private static ServerSocket listen() throws IOException {
+        ServerSocket server = new ServerSocket(0, 1000, InetAddress.getByName("127.0.0.1"));
+        server.setSoTimeout(PATIENCE);
+        return server;
+    }
+
+    private static String address(ServerSocket server) {
+        return "127.0.0.1:" + server.getLocalPort();
+    }
+
+    private Routes routes(ServerSocket server, Threads threads) {
+        Routes routes = new Routes(List.of(address(server)), new Tls(null), null, threads);
+        routes.setUser(this, true);
+        return routes;
+    }
+
     private static boolean answer(Socket socket, String method) throws IOException {
         if (!request(socket).contains(method)) {
             socket.close();
             return false;
         }
-        socket.getOutputStream().write("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}".getBytes(UTF_8));
+        socket.getOutputStream().write(ANSWER);
         return true;
     }
 
@@ -84,7 +97,7 @@ class RoutesTest {
         Tries tries = new Tries(routes, lane, new Route.Call(method, new Json(), "")) {
             @Override
             long gap(int number) {
-                return pause;
+                return lane == Lane.RENEWAL && number > 1 ? PATIENCE : pause;
             }
 
             @Override
