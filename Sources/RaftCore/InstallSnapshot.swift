@@ -259,8 +259,13 @@ extension Raft {
             let transfer = followers[position].transfer,
             matchIndex >= transfer.snapshot.lastIncludedIndex
         else { return }
-        // `noteMatch` has not ended the transfer, so the log was compacted further in the meantime.
-        startSnapshot(to: position, into: &effects)
+        if log.term(at: followers[position].matchIndex) != nil {
+            startReplicating(to: position, into: &effects)
+        } else {
+            // The log was compacted further in the meantime. The follower needs the newer snapshot
+            // too.
+            startSnapshot(to: position, into: &effects)
+        }
     }
 
     // MARK: The follower installs it
