@@ -62,7 +62,7 @@ struct ExitStatusTests {
 
     @Test("the status of a storage failure says where the remedy lies")
     func storageFailures() {
-        let cases: [(StorageFailure, ExitStatus)] = [
+        let cases: [(StorageFailure, latchd.ExitStatus)] = [
             (.symbolicLink(path: "a"), .cannotCreateData),
             (.libraryTooOld(found: "1", minimum: "2"), .systemError),
             (.diskFull(path: "a", detail: ""), .diskFailure),
