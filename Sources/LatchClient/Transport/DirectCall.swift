@@ -76,7 +76,7 @@ extension Calls {
                 overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
                 return false
             })
-        guard let reply = overlap.reply.withLock({ $0.take() }), reply.era == era else {
+        guard let reply = overlap.reply.withLock({ $0.take() }), reply.era == cluster.era else {
             throw RPCError.endOfStream
         }
         return (try Response(serializedBytes: reply.bytes), reply.sentAt)
