@@ -7,11 +7,7 @@ import Synchronization
 /// Swift's cooperative pool and NIO's shared threads, but none of its code runs here.
 final class LibraryThread: TaskExecutor {
     /// Renews leases and sessions, and watches their deadlines.
-    static let renewals: LibraryThread = {
-        // NIO crashes if a thread starts while no descriptor is free, so both start now.
-        _ = releases
-        return LibraryThread()
-    }()
+    static let renewals: LibraryThread = LibraryThread()
     /// Releases latches. It is a second thread, because a program can end many at once.
     static let releases: LibraryThread = LibraryThread()
 

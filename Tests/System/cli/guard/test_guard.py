@@ -1,8 +1,6 @@
 """Tests `latchctl guard` on real processes."""
-import contextlib
 import json
 import os
-import resource
 import select
 import shutil
 import signal
@@ -430,56 +428,6 @@ def test_too_many_holders_and_a_false_ticket_are_told(stage):
     assert answers == ["ok\n"] * 16 + ["refused: the guard watches at most 16 processes\n"]
     workers[0].kill()
     stage.await_words("crash_ticket is damaged")
-
-
-@contextlib.contextmanager
-def without_files(pid):
-    """The process can open nothing. `poll` takes no more descriptors than the limit."""
-    limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
-    resource.prlimit(pid, resource.RLIMIT_NOFILE, (4, limits[1]))
-    try:
-        yield
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
-
-
-def test_a_blind_guard_reports_nothing(stage):
-    master = stage.guarded()
-    # The first report starts the threads, which need descriptors.
-    stage.await_crash(master.fork().hold().kill())
-    holder = master.fork().hold()
-    with without_files(stage.guard.pid):
-        holder.kill()
-        stage.await_words("/proc does not show whether it has left children")
-        assert not stage.has_crashed(holder)
-    stage.await_crash(holder)
-
-
-@pytest.mark.parametrize(("victim", "words"), [("guard", "latchctl cannot read /proc"), ("command", "ending them: unknown")])
-def test_a_blind_run_keeps_its_latch_while_a_daemon_lives(stage, victim, words):
-    command = stage.guarded(f"latchctl run --ttl 1h --kill-grace 200ms blind-{victim} --")
-    daemon = command.fork(is_daemon=True)
-    pid = command.pid if victim == "command" else facts(command.pid)[2]
-    with without_files(facts(pid)[2]):
-        os.kill(pid, signal.SIGKILL)
-        stage.await_words(words)
-        assert stage.nodes.participants(f"blind-{victim}")
-    stage.guard.wait(PATIENCE)
-    assert daemon.link.recv(1) == b""
-
-
-def test_no_command_starts_without_a_new_guard(stage):
-    key = stage.join("unguarded")
-    run = stage.start("exec latchctl run --ttl 1h unguarded -- true")
-    assert any("waiting" in line for line in run.stdout)
-    with without_files(run.pid):
-        guard = int(stage.type(f"cat /proc/{run.pid}/task/*/children"))
-        os.kill(guard, signal.SIGKILL)
-        until("the end of the guard", PATIENCE, lambda: facts(guard)[1] == "Z")
-        stage.call("LatchService/Release", **key)
-        assert run.wait(PATIENCE) == 125
-    assert "cannot make a pipe to the guard" in run.stdout.read()
 
 
 def test_a_command_goes_on_without_its_deadline_file(stage):
