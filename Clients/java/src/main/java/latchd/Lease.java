@@ -125,6 +125,11 @@ final class Lease {
 
     /** This has no lambda, for the reason given at {@link Threads#outlastFullHeap}. */
     private void endPlaces() {
+        // All work hears of its loss first, because a release may find no thread.
+        for (Place place : places) {
+            place.loss();
+            place.lose(end.reason(), end.getMessage());
+        }
         for (Place place : List.copyOf(places)) {
             place.endWithLease(end.reason(), end.getMessage());
         }
@@ -291,11 +296,14 @@ final class Lease {
     synchronized void end(String reason, String text) {
         if (!isOver()) {
             end = new LatchException(Kind.LOST, reason, text);
-            endPlaces();
-            renewSoon();
-            notifyAll();
-            progress.announce();
-            Tickets.expire(ticket, ttl);
+            try {
+                endPlaces();
+            } finally {
+                renewSoon();
+                notifyAll();
+                progress.announce();
+                Tickets.expire(ticket, ttl);
+            }
         }
         if ("ended".equals(reason)) {
             deadline = 0;

@@ -116,6 +116,8 @@ abstract class Fixture {
         pass(Clock.now());
         lease.renewSoon();
         until(() -> lease.deadline() > before);
+        // The race ends a moment later, and frees its connection.
+        until(() -> lease.client.routes.idle(null, one -> one.lane == Routes.Lane.RENEWAL).isPresent());
     }
 
     boolean isLogged(String text) {

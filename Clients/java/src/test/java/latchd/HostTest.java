@@ -481,6 +481,21 @@ class HostTest extends Fixture {
     }
 
     @Test
+    void aHolderHearsOfItsLossWhileNoWaiterCanLeave() throws Exception {
+        Grant grant = client.acquire(name, LONG);
+        for (int count = 0; count < 100; count++) {
+            grant.place.lease.enter(Request.of(name, LONG));
+        }
+        ThreadFactory usual = client.threads.chores.getThreadFactory();
+        client.threads.chores.setThreadFactory(work -> {
+            throw new OutOfMemoryError("unable to create native thread");
+        });
+        assertThrows(OutOfMemoryError.class, () -> grant.place.lease.end("failed", "a thread has failed"));
+        loses(grant, "failed");
+        client.threads.chores.setThreadFactory(usual);
+    }
+
+    @Test
     void anElectionWithoutThreadsTellsItsEnd() {
         limitThreads(client, 1);
         LeaderLatch election = new LeaderLatch(client, name, LONG);
