@@ -21,7 +21,6 @@ options.endpoints ||= isListed ? `${file("endpoints")}`.replace(/#.*/g, "") : "1
 const endpoints = options.endpoints.split(/[\s,]+/).filter(Boolean).map((one) => one.replace(/^\w+:\/\/|\/$/g, ""));
 const ttl = Math.round(options.ttl * 1000);
 if (!(ttl >= 1000 && ttl <= 86_400_000)) throw new Error("--ttl takes seconds, from 1 to 86400");
-const period = ttl < 5000 ? Math.min(ttl / 3, 500) : ttl / 3;
 
 // On Linux, performance.now() stands still while the machine sleeps.
 const now = () => (process.platform === "linux" ? os.uptime() * 1000 : performance.now());
@@ -115,7 +114,7 @@ async function hold(lease, token) {
     const { grants: [verdict], sent, validForMs } = await renew(lease, [{ requestId: 1, fencingToken: token }]);
     // A late answer revives nothing.
     const isLost = verdict.state === "GRANT_STATE_GONE" || isMixed || (deadline !== undefined && !grant.isValid());
-    [deadline, due] = [isLost ? -Infinity : sent + Number(validForMs), sent + Math.min(period, 1000)];
+    [deadline, due] = [isLost ? -Infinity : sent + Number(validForMs), sent + Math.min(ttl / 3, ttl < 5000 ? 500 : 1000)];
     grant.isDraining ||= verdict.state === "GRANT_STATE_DRAINING";
     lease.rejoinMs = verdict.rejoinAfterMs ?? lease.rejoinMs;
     if (grant.isValid()) sleep(Math.max(due - now(), 0)).then(confirm).catch(() => (deadline = -Infinity));
@@ -132,7 +131,7 @@ while (!isStopping) {
   async function join() {
     lease.identity = await identify();
     lease.id = (await call(lease, "GrantLease", { ttlMs: ttl })).leaseId;
-    const renewing = setInterval(() => renew(lease, []).catch(() => {}), period);
+    const renewing = setInterval(() => renew(lease, []).catch(() => {}), ttl / 3);
     return queue(lease).finally(() => clearInterval(renewing));
   }
   try {
