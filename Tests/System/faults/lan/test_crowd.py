@@ -28,7 +28,7 @@ COMPARISON = 25
 IN_A_PROCESS = 50
 # The shares of the crowd. One core stands for a thousand machines, and Go needs the least of it for a connection.
 SHARES = {"go": 7}
-# The weight of a process follows what its clients need. The nodes have 0, and so about two fifths of the whole weight.
+# The weight of a process follows what its clients need.
 NICENESS = {"go": 13, "swift": 11, "java": 9, "python": 9}
 
 
@@ -87,13 +87,6 @@ def counts(stage):
     return at, renewals, streams, calls, sum(machine.packets("dials") for machine in nodes.machines.values())
 
 
-def give_cores(programs, cores):
-    for program in programs:
-        for thread in os.listdir(f"/proc/{program.processes[program.name].pid}/task"):
-            with contextlib.suppress(ProcessLookupError):
-                os.sched_setaffinity(int(thread), cores)
-
-
 def weigh(program):
     """Linux schedules a session as one autogroup. So many threads get no more of a core than one does."""
     def is_accepted():
@@ -111,7 +104,7 @@ def weigh(program):
 @pytest.mark.isolated(before=install_flood)
 @pytest.mark.parametrize("way", ["list", "dnat"])
 def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
-    # The nodes and the flood get one half of the cores, and the clients the other.
+    # The nodes and the flood get one half of the cores, and the clients the other. Beside a busy node a client would starve.
     cores = sorted(os.sched_getaffinity(0))
     own = cores[:len(cores) // 2] or cores
     os.sched_setaffinity(0, cores[len(cores) // 2:])
@@ -137,8 +130,6 @@ def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
     links_lost = stage.nodes.total(stage.nodes.ids, "latchd_peer_links_lost_total")
     for phase, (most_renewals, most_tries) in LIMITS.items():
         stage.tell("-", phase.__name__)
-        # Without the flood, the clients' handshakes may use the time that the nodes leave.
-        give_cores(programs, own if phase is overloaded else cores)
         with phase(stage, PERIODS * period):
             before = counts(stage)
             time.sleep(PERIODS * period)
