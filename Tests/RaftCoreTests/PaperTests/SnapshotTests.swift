@@ -37,6 +37,27 @@ struct SnapshotTests {
         return server
     }
 
+    /// Commits the log of a leader of term 3 with server 3, and takes a durable snapshot.
+    private static func compact(_ server: inout TestServer, through index: UInt64) {
+        server.persisted()
+        server.acknowledge(through: index, from: TestServer.three)
+        let position = LogPosition(index: LogIndex(index), term: Term(3))
+        server.step(.snapshotTaken(MachineImage(after: position, data: Self.data)))
+        server.persisted()
+    }
+
+    /// A leader of term 3 that has just begun to send its snapshot of four entries to server 2.
+    private static func leaderInTransfer() throws -> TestServer {
+        var server = try TestServer.leader(term: 3, terms: [1, 1, 2], settings: Self.settings())
+        Self.compact(&server, through: 4)
+        // The follower has lost the end of its disk, so no entry matches.
+        let mismatch = AppendEntriesReply(
+            result: .mismatch(rejectedPrevLogIndex: LogIndex(3), hintIndex: .zero, hintTerm: .zero),
+            readRound: 0)
+        server.receive(.appendEntriesReply(mismatch), term: 3)
+        return server
+    }
+
     @Test(
         "the log before a snapshot is deleted once the snapshot is durable, never earlier (§7, D4)")
     func compaction() throws {
@@ -71,20 +92,8 @@ struct SnapshotTests {
     func leaderSendsChunks() throws {
         var server = try Self.compactedLeader()
         server.step(.peerUnreachable(TestServer.two), .peerReachable(TestServer.two))
-        // The follower has lost the end of its disk, so no entry matches.
-        var lagging = try TestServer.leader(
-            term: 3, terms: [1, 1, 2], settings: Self.settings())
-        lagging.persisted()
-        lagging.acknowledge(through: 4, from: TestServer.three)
-        lagging.step(
-            .snapshotTaken(
-                MachineImage(
-                    after: LogPosition(index: LogIndex(4), term: Term(3)), data: Self.data)))
-        lagging.persisted()
-        let mismatch = AppendEntriesReply(
-            result: .mismatch(rejectedPrevLogIndex: LogIndex(3), hintIndex: .zero, hintTerm: .zero),
-            readRound: 0)
-        var effects = lagging.receive(.appendEntriesReply(mismatch), term: 3)
+        var lagging = try Self.leaderInTransfer()
+        var effects = lagging.effects
         #expect(effects.appends(to: TestServer.two).isEmpty)
         var received: [UInt8] = []
         while let chunk = effects.chunks.first {
@@ -128,18 +137,7 @@ struct SnapshotTests {
 
     @Test("while a snapshot is sent, heartbeats claim nothing about the log (B05, M28)")
     func heartbeatsDuringSnapshot() throws {
-        var server = try TestServer.leader(term: 3, terms: [1, 1, 2], settings: Self.settings())
-        server.persisted()
-        server.acknowledge(through: 4, from: TestServer.three)
-        server.step(
-            .snapshotTaken(
-                MachineImage(
-                    after: LogPosition(index: LogIndex(4), term: Term(3)), data: Self.data)))
-        server.persisted()
-        let mismatch = AppendEntriesReply(
-            result: .mismatch(rejectedPrevLogIndex: LogIndex(3), hintIndex: .zero, hintTerm: .zero),
-            readRound: 0)
-        server.receive(.appendEntriesReply(mismatch), term: 3)
+        var server = try Self.leaderInTransfer()
         let first = server.wait(milliseconds: 50)
         #expect(first.chunks.isEmpty)
         #expect(first.appends(to: TestServer.two).map(\.prevLogIndex) == [.zero])
@@ -155,29 +153,17 @@ struct SnapshotTests {
 
     @Test("a transfer ignores stray answers, and a newer snapshot follows it")
     func compactedDuringTransfer() throws {
-        var server = try TestServer.leader(term: 3, terms: [1, 1, 2], settings: Self.settings())
-        func compact(through index: UInt64) {
-            server.persisted()
-            server.acknowledge(through: index, from: TestServer.three)
-            let position = LogPosition(index: LogIndex(index), term: Term(3))
-            server.step(.snapshotTaken(MachineImage(after: position, data: Self.data)))
-            server.persisted()
-        }
+        var server = try Self.leaderInTransfer()
         func answer(_ index: UInt64, _ result: InstallSnapshotReply.Result) -> [LogIndex] {
             let reply = InstallSnapshotReply(lastIncludedIndex: LogIndex(index), result: result)
             return server.receive(.installSnapshotReply(reply), term: 3).chunks
                 .map(\.lastIncludedIndex)
         }
-        compact(through: 4)
-        let mismatch = AppendEntriesReply(
-            result: .mismatch(rejectedPrevLogIndex: LogIndex(3), hintIndex: .zero, hintTerm: .zero),
-            readRound: 0)
-        server.receive(.appendEntriesReply(mismatch), term: 3)
         #expect(answer(3, .expecting(offset: 40)).isEmpty)
         #expect(answer(4, .expecting(offset: 101)).isEmpty)
         #expect(answer(4, .expecting(offset: 40)) == [LogIndex(4)])
         server.propose([1])
-        compact(through: 5)
+        Self.compact(&server, through: 5)
         #expect(answer(4, .installed(matchIndex: LogIndex(4))) == [LogIndex(5)])
     }
 
