@@ -159,11 +159,12 @@ struct HandshakeTests {
         }
     }
 
+    private let rules = HandshakeRules(
+        protocolVersions: 1...1, clusterID: 0xC1, clusterName: "test", serverID: ServerID(1),
+        memberDigest: digestOfMembers, linkTimeoutMilliseconds: 100)
+
     @Test("only a node of the same machine may join with a loopback address")
     func loopback() {
-        let rules = HandshakeRules(
-            protocolVersions: 1...1, clusterID: 0xC1, clusterName: "test", serverID: ServerID(1),
-            memberDigest: digestOfMembers, linkTimeoutMilliseconds: 100)
         let request = JoinRequest(
             clusterID: 0xC1, clusterName: "test",
             member: Member(id: ServerID(2), peer: "127.0.0.1:7301"))
@@ -176,9 +177,6 @@ struct HandshakeTests {
 
     @Test("a Welcome must come from the dialled server, answer our Hello and choose our protocol")
     func wrongWelcome() {
-        let rules = HandshakeRules(
-            protocolVersions: 1...1, clusterID: 0xC1, clusterName: "test", serverID: ServerID(1),
-            memberDigest: digestOfMembers, linkTimeoutMilliseconds: 100)
         let rows: [(UInt16, UInt16, UInt64, String?)] = [
             (1, 2, 7, nil), (1, 3, 7, "server 3 answers at the address of server 2"),
             (1, 2, 6, "the Welcome answers another Hello than ours"),
@@ -193,10 +191,8 @@ struct HandshakeTests {
 
     @Test("the highest common version is chosen")
     func version() throws {
-        var rules = HandshakeRules(
-            protocolVersions: 2...4, clusterID: 0xC1, clusterName: "test",
-            serverID: ServerID(1), memberDigest: digestOfMembers,
-            linkTimeoutMilliseconds: 100)
+        var rules = self.rules
+        rules.protocolVersions = 2...4
         for (offered, chosen): (ClosedRange<UInt16>, UInt16) in [
             (1...3, 3), (2...9, 4), (4...4, 4),
         ] {
