@@ -49,11 +49,6 @@ private final class Script: Sendable {
     }
 }
 
-private func reply(_ message: some SwiftProtobuf.Message, on call: Call) {
-    ScriptedNode.send(message, on: call)
-    call.finish()
-}
-
 private func reject(_ call: Call) { ScriptedNode.refuse(call, .invalidArgument, "invalid") }
 
 @Suite("Rare and wrong answers of a node", .working)

@@ -169,14 +169,12 @@ final class ScriptedLeases: Sendable {
             method("Drain", .unary) { (call, request: Latchd_V1_DrainRequest) in
                 guard self.seen.hasModes else { return call.finish(GRPCStatus(.unimplemented)) }
                 self.change { $0.drainRequests.append(request) }
-                ScriptedNode.send(Latchd_V1_DrainResponse(), on: call)
-                call.finish()
+                reply(Latchd_V1_DrainResponse(), on: call)
             },
             method("Release", .unary, release),
             method("RevokeLease", .unary) { (call, request: Latchd_V1_RevokeLeaseRequest) in
                 self.change { $0.revoked.append(request.leaseID) }
-                ScriptedNode.send(Latchd_V1_RevokeLeaseResponse(), on: call)
-                call.finish()
+                reply(Latchd_V1_RevokeLeaseResponse(), on: call)
                 for watch in self.seen.watchesOfLease[request.leaseID] ?? [] { Self.end(watch) }
             },
             method("WatchLease", .serverStreaming) { (call, request: Latchd_V1_WatchLeaseRequest) in
@@ -193,8 +191,7 @@ final class ScriptedLeases: Sendable {
 
     private static func end(_ watch: Call) {
         watch.loop.execute {
-            ScriptedNode.send(Latchd_V1_LeaseState.with { $0.state = .lost }, on: watch)
-            watch.finish()
+            reply(Latchd_V1_LeaseState.with { $0.state = .lost }, on: watch)
         }
     }
 
@@ -219,8 +216,7 @@ final class ScriptedLeases: Sendable {
         let response = Latchd_V1_GrantLeaseResponse.with {
             ($0.leaseID, $0.validForMs) = (id, request.ttlMs)
         }
-        ScriptedNode.send(response, on: call)
-        call.finish()
+        reply(response, on: call)
     }
 
     private func acquire(_ call: Call, _ request: Latchd_V1_AcquireRequest) {
@@ -273,8 +269,7 @@ final class ScriptedLeases: Sendable {
         }
         if isRefused { return ScriptedNode.refuse(call, .invalidArgument, "invalid") }
         if seen.areReleasesUnanswered { return }
-        ScriptedNode.send(Latchd_V1_ReleaseResponse(), on: call)
-        call.finish()
+        reply(Latchd_V1_ReleaseResponse(), on: call)
     }
 }
 

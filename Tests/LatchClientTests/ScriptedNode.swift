@@ -165,8 +165,7 @@ final class ScriptedNode: Sendable {
 
     private func status(_ call: Call) {
         let cluster = seen.cluster
-        Self.send(Latchd_V1_StatusResponse.with { $0.cluster = cluster }, on: call)
-        call.finish()
+        reply(Latchd_V1_StatusResponse.with { $0.cluster = cluster }, on: call)
     }
 
     private func open(_ call: Call, _ bytes: UnsafeRawBufferPointer) {
@@ -184,8 +183,7 @@ final class ScriptedNode: Sendable {
             $0.life.state = .alive
             $0.life.validForMs = request.ttlMs
         }
-        Self.send(response, on: call)
-        call.finish()
+        reply(response, on: call)
     }
 
     private func keepAlive(_ call: Call) {
@@ -221,8 +219,7 @@ final class ScriptedNode: Sendable {
             return state.isCloseRefused
         }
         if isRefused { return Self.refuse(call, .invalidArgument, "invalid") }
-        Self.send(Latchd_V1_CloseSessionResponse(), on: call)
-        call.finish()
+        reply(Latchd_V1_CloseSessionResponse(), on: call)
     }
 
     private func join(_ call: Call, _ bytes: UnsafeRawBufferPointer) {
@@ -268,4 +265,10 @@ final class ScriptedNode: Sendable {
             GRPCStatus(code, "as the test wants it"),
             trailers: reason.map { [("latchd-reason", $0)] } ?? [])
     }
+}
+
+/// Sends the last message of a call, and ends the call.
+func reply(_ message: some SwiftProtobuf.Message, on call: Call) {
+    ScriptedNode.send(message, on: call)
+    call.finish()
 }
