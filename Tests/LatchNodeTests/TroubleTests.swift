@@ -178,11 +178,7 @@ struct TroubleTests {
         let caller: Caller = awaitsRules ? .client("shop") : .unchecked
         stage.node.submit(.command(.closeSession(.demo, .max), sink), from: caller)
         stage.loop.advanceTime(by: .milliseconds(1))
-        guard case .failed(let failure)? = sink.result else {
-            Issue.record("\(String(describing: sink.result))")
-            return
-        }
-        #expect(failure == .stuckDisk)
+        #expect(sink.failure == .stuckDisk)
     }
 
     /// Takes 30 ms for each new term of a latch.
