@@ -32,11 +32,15 @@ struct CommandTests {
 
     @Test(
         "--bootstrap goes with no option for checking or joining",
-        arguments: ["--check", "--join", "--set-aside", "--observer"])
-    func contradiction(option: String) {
-        #expect(throws: (any Error).self) {
+        arguments: [
+            ("--check", "starts nothing"), ("--join", "a cluster that runs"),
+            ("--set-aside", "only with --join"), ("--observer", "only with --join"),
+        ])
+    func contradiction(option: String, cause: String) throws {
+        let error = try #require(throws: (any Error).self) {
             try LatchdCommand.parse(["--config", "x", option, "--bootstrap"])
         }
+        #expect(LatchdCommand.message(for: error).contains(cause))
     }
 
     @Test("-c is --config")
