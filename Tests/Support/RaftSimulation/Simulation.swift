@@ -186,7 +186,7 @@ package final class Simulation: @unchecked Sendable {
         scheduleCrowd()
         if options.clients.hasJobs { scheduleMaintenance() }
         if options.nemesis.hasStalls { scheduleStall() }
-        if options.thresholds.stuckMilliseconds == 0 { scheduleHang() }
+        if options.nemesis.hasHangs { scheduleHang() }
         time.at(options.faultMilliseconds) { [self] in endFaults() }
     }
 

@@ -84,10 +84,7 @@ extension SwarmOptions {
         case .partition: nemesis.partition = 0
         case .flap: nemesis.flap = 0
         case .slowDisk: nemesis.slowDisk = 0
-        case .stalls:
-            nemesis.hasStalls = false
-            // Only at 0 does a leader's disk hang. The nodes wait as long as before.
-            thresholds.stuckMilliseconds = stuckMilliseconds
+        case .stalls: (nemesis.hasStalls, nemesis.hasHangs) = (false, false)
         case .lies: nemesis.falseEvidence = 0
         case .retire: nemesis.retire = 0
         case .isolate: nemesis.isolate = 0

@@ -43,8 +43,9 @@ package struct SwarmOptions: Sendable {
         package var strand = 0
         package var hold = 0
         package var unsettle = 0
-        /// Whether the disks of a majority stand still now and then.
+        /// Whether the disks of a majority stand still now and then, and that of the leader.
         var hasStalls: Bool = false
+        var hasHangs: Bool = false
         /// The share of new leaders that get a fault soon after their election.
         package var ambushPermille: UInt64 = 0
         package var pauseBetweenMilliseconds: ClosedRange<UInt64> = 100...600
@@ -312,6 +313,7 @@ package struct SwarmOptions: Sendable {
         longestQueueMilliseconds = generator.pick([10, 50, longestQueueMilliseconds])
         guard generator.happens(permille: 500) else { return }
         (thresholds.stuckMilliseconds, thresholds.handOverMilliseconds) = (0, 20)
+        nemesis.hasHangs = true
         settings.maximumUncommittedBytes = generator.pick([400, settings.maximumUncommittedBytes])
     }
 
