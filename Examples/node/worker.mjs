@@ -108,13 +108,14 @@ async function queue(lease) {
 
 /** Works under a grant, and renews it often enough to hear of a drain. Returns whether the work has ended well. */
 async function hold(lease, token) {
-  let deadline, due;
+  let deadline;
   const grant = { token, isDraining: false, isValid: () => now() < deadline - Math.min(ttl / 20, 250) };
   async function confirm() {
     const { grants: [verdict], sent, validForMs } = await renew(lease, [{ requestId: 1, fencingToken: token }]);
     // A late answer revives nothing.
     const isLost = verdict.state === "GRANT_STATE_GONE" || isMixed || (deadline !== undefined && !grant.isValid());
-    [deadline, due] = [isLost ? -Infinity : sent + Number(validForMs), sent + Math.min(ttl / 3, ttl < 5000 ? 500 : 1000)];
+    deadline = isLost ? -Infinity : sent + Number(validForMs);
+    const due = sent + Math.min(ttl / 3, ttl < 5000 ? 500 : 1000);
     grant.isDraining ||= verdict.state === "GRANT_STATE_DRAINING";
     lease.rejoinMs = verdict.rejoinAfterMs ?? lease.rejoinMs;
     if (grant.isValid()) sleep(Math.max(due - now(), 0)).then(confirm).catch(() => (deadline = -Infinity));
