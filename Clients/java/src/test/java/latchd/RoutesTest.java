@@ -14,74 +14,58 @@ import java.util.List;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import latchd.Routes.Lane;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
 /** The test plays a balancer, and decides which connection gets an answer. */
 class RoutesTest {
     private static final int PATIENCE = 60_000;
-    private static final byte[] ANSWER = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}".getBytes(UTF_8);
+    private final Threads threads = new Threads();
+    private ServerSocket balancer;
+    private Routes routes;
     private volatile boolean isWanted = true;
+
+    @BeforeEach
+    void listen() throws IOException {
+        balancer = new ServerSocket(0, 1000, InetAddress.getByName("127.0.0.1"));
+        balancer.setSoTimeout(PATIENCE);
+        routes = new Routes(List.of("127.0.0.1:" + balancer.getLocalPort()), new Tls(null), null, threads);
+        routes.setUser(this, true);
+    }
+
+    @AfterEach
+    void close() throws IOException {
+        threads.close();
+        balancer.close();
+    }
 
     @Test
     void theRenewalsCloseASilentConnectionThatACallHasBorrowed() throws Exception {
-        Threads threads = new Threads();
-        try (ServerSocket balancer = listen()) {
-            Routes routes = routes(balancer, threads);
-            try (Socket first = renew(routes, balancer)) {
-                FutureTask<Route.Reply> call = start(routes, Lane.CALL, "Get", 10);
-                assertTrue(request(first).contains("/Get "));
-                isWanted = false;
-                assertThrows(ExecutionException.class, call::get);
-                renew(routes, balancer).close();
-                assertEquals("", request(first));
-            }
-        } finally {
-            threads.close();
+        try (Socket first = renew(PATIENCE)) {
+            FutureTask<Route.Reply> call = start(Lane.CALL, "Get", 10);
+            assertTrue(request(first).contains("/Get "));
+            isWanted = false;
+            assertThrows(ExecutionException.class, call::get);
+            renew(PATIENCE).close();
+            assertEquals("", request(first));
         }
     }
 
     @Test
     void onlyTheWinOfANewConnectionLetsACrowdDialFreely() throws Exception {
-        Threads threads = new Threads();
-        try (ServerSocket balancer = listen()) {
-            Routes routes = routes(balancer, threads);
-            try (Socket open = renew(routes, balancer)) {
-                long now = Clock.now();
-                assertTrue(routes.turns.take(0, now));
-                FutureTask<Route.Reply> call = start(routes, Lane.CALL, "Get", 10);
-                answer(open, "/Get ");
-                call.get();
-                assertFalse(routes.turns.take(0, now));
+        try (Socket open = renew(PATIENCE)) {
+            long now = Clock.now();
+            assertTrue(routes.turns.take(0, now));
+            FutureTask<Route.Reply> call = start(Lane.CALL, "Get", 10);
+            answer(open, "/Get ");
+            call.get();
+            assertFalse(routes.turns.take(0, now));
 
-                // The standing try meets the open connection, which is silent now.
-                FutureTask<Route.Reply> renewal = start(routes, Lane.RENEWAL, "Renew", 10);
-                Socket next = balancer.accept();
-                while (!answer(next, "/Renew ")) {
-                    next = balancer.accept();
-                }
-                renewal.get();
-                next.close();
-                assertTrue(routes.turns.take(0, now));
-            }
-        } finally {
-            threads.close();
+            // The standing try meets the open connection, which is silent now.
+            renew(10).close();
+            assertTrue(routes.turns.take(0, now));
         }
-    }
-
-    private static ServerSocket listen() throws IOException {
-        ServerSocket server = new ServerSocket(0, 1000, InetAddress.getByName("127.0.0.1"));
-        server.setSoTimeout(PATIENCE);
-        return server;
-    }
-
-    private static String address(ServerSocket server) {
-        return "127.0.0.1:" + server.getLocalPort();
-    }
-
-    private Routes routes(ServerSocket server, Threads threads) {
-        Routes routes = new Routes(List.of(address(server)), new Tls(null), null, threads);
-        routes.setUser(this, true);
-        return routes;
     }
 
     private static boolean answer(Socket socket, String method) throws IOException {
@@ -89,11 +73,11 @@ class RoutesTest {
             socket.close();
             return false;
         }
-        socket.getOutputStream().write(ANSWER);
+        socket.getOutputStream().write("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}".getBytes(UTF_8));
         return true;
     }
 
-    private FutureTask<Route.Reply> start(Routes routes, Lane lane, String method, long pause) {
+    private FutureTask<Route.Reply> start(Lane lane, String method, long pause) {
         Tries tries = new Tries(routes, lane, new Route.Call(method, new Json(), "")) {
             @Override
             long gap(int number) {
@@ -113,8 +97,8 @@ class RoutesTest {
     }
 
     /** Answers a renewal, and returns its new connection. */
-    private Socket renew(Routes routes, ServerSocket balancer) throws Exception {
-        FutureTask<Route.Reply> renewal = start(routes, Lane.RENEWAL, "Renew", PATIENCE);
+    private Socket renew(long pause) throws Exception {
+        FutureTask<Route.Reply> renewal = start(Lane.RENEWAL, "Renew", pause);
         Socket socket = balancer.accept();
         while (!answer(socket, "/Renew ")) {
             socket = balancer.accept();
