@@ -127,11 +127,10 @@ final class Lease {
     private void endPlaces() {
         // All work hears of its loss first, because a release may find no thread.
         for (Place place : places) {
-            place.loss();
-            place.lose(end.reason(), end.getMessage());
+            place.endWithLease(end.reason(), end.getMessage());
         }
         for (Place place : List.copyOf(places)) {
-            place.endWithLease(end.reason(), end.getMessage());
+            place.giveUpIfUnused();
         }
     }
 

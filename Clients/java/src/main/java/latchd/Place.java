@@ -262,6 +262,7 @@ final class Place {
     void close(String text) {
         if (workers == null) {
             endWithLease("closed", text);
+            giveUpIfUnused();
         } else {
             workers.awaited.remove(Thread.currentThread());
             hookEndsAt = Clock.now() + lease.client.timeout + HOOK_PATIENCE;
@@ -273,6 +274,9 @@ final class Place {
     void endWithLease(String reason, String text) {
         loss();
         lose(reason, text);
+    }
+
+    void giveUpIfUnused() {
         if (!begun || released) {
             giveUp();
         }
@@ -308,7 +312,10 @@ final class Place {
         if (now < releaseAt) {
             return releaseAt;
         }
-        giveUp();
+        // Work keeps its latch until it has been told of the loss.
+        if (!lost.owesActions()) {
+            giveUp();
+        }
         return Clock.NEVER;
     }
 

@@ -52,8 +52,12 @@ public final class Signal {
         }
     }
 
+    synchronized boolean owesActions() {
+        return fired && started < actions.size();
+    }
+
     synchronized void startActions() {
-        for (; fired && started < actions.size(); started++) {
+        for (; owesActions(); started++) {
             threads.start(actions.get(started));
         }
     }

@@ -1,6 +1,7 @@
 package latchd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -289,23 +290,29 @@ class HostTest extends Fixture {
     }
 
     @Test
-    void anActionThatCannotStartAtTheLossStartsLater() throws Exception {
+    void anActionThatCannotStartAtTheLossStartsBeforeTheRelease() throws Exception {
         Grant grant = client.acquire(name, LONG);
         Semaphore told = new Semaphore(0);
-        Thread caller = Thread.currentThread();
         ThreadFactory usual = client.threads.tasks.getThreadFactory();
-        client.threads.tasks.setThreadFactory(work -> {
-            if (Thread.currentThread() == caller) {
-                throw new OutOfMemoryError();
-            }
-            return usual.newThread(work);
-        });
-        // Below this size, the pool uses no idle thread.
-        client.threads.tasks.setCorePoolSize(1000);
         grant.lost().onSet(told::release);
-        Threads.outlastFullHeap(() -> grant.place.lose("evicted", "the cluster has ended the grant"));
+        // The lease has all its threads.
+        renew(grant.place.lease);
+        synchronized (grant.place.lease) {
+            client.threads.tasks.setThreadFactory(work -> {
+                throw new OutOfMemoryError();
+            });
+            // Below this size, the pool uses no idle thread.
+            client.threads.tasks.setCorePoolSize(1000);
+            grant.place.lose("evicted", "the cluster has ended the grant");
+            grant.place.tick(Clock.NEVER - 1);
+            client.threads.tasks.setThreadFactory(usual);
+            assertFalse(grant.place.isReleased());
+        }
         told.acquire();
-        client.threads.tasks.setThreadFactory(usual);
+        synchronized (grant.place.lease) {
+            grant.place.tick(Clock.NEVER - 1);
+        }
+        queueBecomes();
     }
 
     @Test
