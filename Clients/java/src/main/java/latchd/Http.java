@@ -3,15 +3,18 @@ package latchd;
 import java.io.BufferedInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.EOFException;
+import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.Socket;
+import java.net.SocketException;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.Semaphore;
 import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLParameters;
@@ -21,11 +24,34 @@ import javax.net.ssl.SSLSocket;
 final class Http {
     record Response(int status, Map<String, String> fields, String body) { }
 
-    /** Closing this ends any wait at once. Closing the TLS above it may block. */
-    final Socket socket = new Socket(Proxy.NO_PROXY);
+    /**
+     * A handshake needs one of these while it computes. Side by side, many would all end late, and take the processor
+     * from the answers that make them needless.
+     */
+    static final Semaphore PROCESSORS = new Semaphore(Runtime.getRuntime().availableProcessors(), true);
+
+    /** Closing this ends any wait for the network at once. Closing the TLS above it may block. */
+    final Socket socket = new Socket(Proxy.NO_PROXY) {
+        @Override
+        public InputStream getInputStream() throws IOException {
+            return new FilterInputStream(super.getInputStream()) {
+                @Override
+                public int read(byte[] bytes, int offset, int length) throws IOException {
+                    if (!hasProcessor || available() > 0) {
+                        return in.read(bytes, offset, length);
+                    }
+                    leaveProcessor();
+                    int count = in.read(bytes, offset, length);
+                    takeProcessor();
+                    return count;
+                }
+            };
+        }
+    };
     private Socket stream = socket;
     private InputStream input;
     private boolean isSent;
+    private boolean hasProcessor;
 
     void connect(String address, SSLContext context) throws IOException {
         String host = address.substring(0, address.lastIndexOf(':'));
@@ -35,10 +61,31 @@ final class Http {
             SSLParameters settings = new SSLParameters(null, new String[] {"TLSv1.3"});
             // The JDK sends a name by itself only if it has a dot.
             settings.setServerNames(host.matches("[a-z0-9-]+") ? List.of(new SNIHostName(host)) : null);
-            stream = context.getSocketFactory().createSocket(socket, host, socket.getPort(), true);
-            ((SSLSocket) stream).setSSLParameters(settings);
+            try {
+                takeProcessor();
+                stream = context.getSocketFactory().createSocket(socket, host, socket.getPort(), true);
+                ((SSLSocket) stream).setSSLParameters(settings);
+                ((SSLSocket) stream).startHandshake();
+            } finally {
+                leaveProcessor();
+            }
         }
         input = new BufferedInputStream(stream.getInputStream());
+    }
+
+    private void takeProcessor() throws IOException {
+        PROCESSORS.acquireUninterruptibly();
+        hasProcessor = true;
+        if (socket.isClosed()) {
+            throw new SocketException("Socket closed");
+        }
+    }
+
+    private void leaveProcessor() {
+        if (hasProcessor) {
+            hasProcessor = false;
+            PROCESSORS.release();
+        }
     }
 
     /** After a timeout, the next call goes on with the same request. A timeout of 0 is none. */

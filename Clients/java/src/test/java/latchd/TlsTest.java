@@ -10,6 +10,7 @@ import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import javax.net.ssl.SSLContext;
@@ -126,5 +127,38 @@ class TlsTest extends Fixture {
         Files.writeString(folder.resolve("endpoints"), "# nodes\r\nHTTPS://III:1/, [::1]:2\r\n",
             StandardCharsets.UTF_16);
         assertEquals(List.of("iii:1", "[::1]:2"), Endpoints.find(null, folder));
+    }
+
+    @Test
+    void aHandshakeNeedsAProcessorOnlyWhileItComputes() throws Exception {
+        int processors = Runtime.getRuntime().availableProcessors();
+        try (ServerSocket silent = new ServerSocket(0, processors + 1, InetAddress.getLoopbackAddress())) {
+            List<Socket> waiting = new ArrayList<>();
+            while (waiting.size() <= processors) {
+                waiting.add(dial(new Http(), silent));
+                assertEquals(22, waiting.get(waiting.size() - 1).getInputStream().read());
+            }
+            Http overtaken = new Http();
+            Http.PROCESSORS.acquire(processors);
+            try {
+                waiting.add(0, dial(overtaken, silent));
+                until(Http.PROCESSORS::hasQueuedThreads);
+                overtaken.socket.close();
+            } finally {
+                Http.PROCESSORS.release(processors);
+            }
+            assertEquals(-1, waiting.get(0).getInputStream().read());
+            for (Socket socket : waiting) {
+                socket.close();
+            }
+        }
+    }
+
+    private static Socket dial(Http http, ServerSocket server) throws Exception {
+        spawn(() -> {
+            http.connect("127.0.0.1:" + server.getLocalPort(), SSLContext.getDefault());
+            return null;
+        });
+        return server.accept();
     }
 }
