@@ -5,6 +5,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BooleanSupplier;
 import latchd.Routes.Lane;
 
 /** Sends the program's calls, a few at a time, so that a burst does not open a connection for each. */
@@ -97,10 +98,12 @@ final class Calls {
     }
 
     /**
-     * Waits for news of a lease. Its renewals usually find another node first, so this call outlasts a stall, and races
-     * only after some failures. Otherwise each failover would cost twice the handshakes.
+     * Waits for news of a lease. Its renewals usually find another node first, so this call outlasts a stall. It races
+     * only after some failures, and never beside a renewal. Otherwise each failover would cost twice the handshakes.
+     *
+     * @return null if a renewal is due, whose answer has the news too
      */
-    Json watch(Route.Call call, long timeout) throws InterruptedException {
+    Json watch(Route.Call call, long timeout, BooleanSupplier isRenewalDue) throws InterruptedException {
         for (int failures = 0; failures < 3 && routes.mayPoll(); failures++) {
             Json news = pollOnce(call, POLL, Clock.now() + 3 * POLL);
             if (news != null) {
@@ -111,7 +114,7 @@ final class Calls {
         // At a balancer, only a new connection leaves a node that keeps failing.
         routes.leave(Lane.POLL);
         routes.threads.sleep(routes.mayPoll() ? 0 : 1000);
-        return ask(withPoll(call, 0), Clock.now() + timeout);
+        return isRenewalDue.getAsBoolean() ? null : ask(withPoll(call, 0), Clock.now() + timeout);
     }
 
     private static Route.Call withPoll(Route.Call call, long millis) {

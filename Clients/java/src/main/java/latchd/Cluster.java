@@ -117,6 +117,7 @@ final class Cluster {
 
     /** No call waits for this answer, and the handshakes of a race would take the processor from late renewals. */
     private Route.Reply identifyAtLeisure() throws InterruptedException {
+        long until = Clock.now() + LEISURE;
         try {
             return new Tries(routes, Lane.CALL, question(identity)) {
                 @Override
@@ -128,8 +129,11 @@ final class Cluster {
                 boolean isHopeless(Route.Reply reply) {
                     return true;
                 }
-            }.run(Clock.now() + LEISURE);
+            }.run(until);
         } catch (LatchException failure) {
+            if (failure.is("no-leader")) {
+                client.threads.sleep(until - Clock.now());
+            }
             return identify(identity);
         }
     }

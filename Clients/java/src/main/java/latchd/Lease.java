@@ -242,7 +242,10 @@ final class Lease {
         while (!isOver()) {
             try {
                 Route.Call call = call("PollLease", new Json().put("version", version));
-                Json news = client.calls.watch(call, client.timeout);
+                Json news = client.calls.watch(call, client.timeout, () -> deadline - Clock.now() < ttl * 2 / 3);
+                if (news == null) {
+                    continue;
+                }
                 version = news.text("version");
                 if (news.flag("changed")) {
                     changes++;

@@ -62,12 +62,15 @@ final class Routes {
     }
 
     /**
-     * Ends a try. An overtaken renewal stays on its open connection to a member, which its answer makes a spare.
+     * Ends a try. An overtaken renewal stays on its open connection to a member, which its answer makes a spare. It
+     * also stays on one that it has borrowed from the calls.
      * No other call closes the connection of the renewals, which may be the only one that works.
      */
     synchronized void putBack(Route route) {
         boolean renews = route.isBusy && "Renew".equals(route.owner.method());
-        if (route.isBusy && !(renews ? endpoints.isMember(route.address) : route.lane == Lane.RENEWAL)) {
+        boolean stays =
+            renews ? endpoints.isMember(route.address) || route.lane == Lane.CALL : route.lane == Lane.RENEWAL;
+        if (route.isBusy && !stays) {
             close(one -> one == route);
         }
         route.owner = null;

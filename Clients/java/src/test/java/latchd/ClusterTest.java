@@ -48,8 +48,19 @@ class ClusterTest extends Fixture {
     @Test
     void aPeriodicComparisonSendsNoTryBesideALateOne() throws Exception {
         client.get(name);
+        comparesAtLeisure(Relay.late(client.routes.patience() + 500));
+    }
+
+    @Test
+    void aPeriodicComparisonWaitsForTheEndOfAnElection() throws Exception {
+        client.get(name);
+        String fields = "trailer-latchd-reason: no-leader\r\ntrailer-latchd-retry-after-ms: 0\r\n";
+        comparesAtLeisure(request -> Relay.response(503, fields, "{\"code\":\"unavailable\"}"));
+    }
+
+    private void comparesAtLeisure(Relay.Rule first) throws Exception {
         int before = relay.seen("Identify").size();
-        relay.on("Identify", Relay.late(client.routes.patience() + 500));
+        relay.once("Identify", first);
         long began = Clock.now();
         client.cluster.survey(true).get();
         // On a stalled machine the race may still begin, after its time.

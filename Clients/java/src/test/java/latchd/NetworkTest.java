@@ -149,6 +149,16 @@ class NetworkTest extends Fixture {
     }
 
     @Test
+    void aWatchAsksNothingBesideALateRenewal() throws Exception {
+        Grant grant = client.acquire(name, Options.defaults().ttl(Duration.ofSeconds(6)));
+        relay.on("Renew", Relay.SILENCE);
+        grant.jeopardy().await();
+        int before = relay.seen("PollLease").size();
+        grant.lost().await();
+        assertTrue(relay.seen("PollLease").stream().skip(before).allMatch(one -> one.body().number("pollMs") > 0));
+    }
+
+    @Test
     void aCrowdSlowsDownUntilAFurtherTryWinsAndALoneRenewalNeverWaits() {
         Turns crowd = new Turns();
         assertEquals(15, LongStream.range(0, 4000).filter(now -> crowd.take(0, now)).count());

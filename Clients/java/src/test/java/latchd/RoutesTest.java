@@ -11,6 +11,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.util.List;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import latchd.Routes.Lane;
@@ -65,6 +66,22 @@ class RoutesTest {
             // The standing try meets the open connection, which is silent now.
             renew(10).close();
             assertTrue(routes.turns.take(0, now));
+        }
+    }
+
+    @Test
+    void theCallsKeepAConnectionThatARenewalHasBorrowed() throws Exception {
+        FutureTask<Route.Reply> call = start(Lane.CALL, "Get", PATIENCE);
+        try (Socket open = balancer.accept()) {
+            answer(open, "/Get ");
+            Route route = call.get().route();
+            Route.Call renewal = new Route.Call("Renew", new Json(), "");
+            CountDownLatch answered = new CountDownLatch(1);
+            routes.take(Lane.CALL, renewal).start(renewal, reply -> answered.countDown());
+            routes.putBack(route);
+            assertTrue(answer(open, "/Renew "));
+            answered.await();
+            assertEquals(route, routes.take(Lane.CALL, renewal));
         }
     }
 
