@@ -309,13 +309,14 @@ final class Place {
         if (loss() == null) {
             return now < jeopardyAt() ? jeopardyAt() : endsAt();
         }
+        // Work that cannot be told of its loss now still needs time to stop.
+        if (lost.owesActions()) {
+            releaseAt = Math.max(releaseAt, now + lease.ttl);
+        }
         if (now < releaseAt) {
             return releaseAt;
         }
-        // Work keeps its latch until it has been told of the loss.
-        if (!lost.owesActions()) {
-            giveUp();
-        }
+        giveUp();
         return Clock.NEVER;
     }
 

@@ -304,7 +304,7 @@ class HostTest extends Fixture {
             // Below this size, the pool uses no idle thread.
             client.threads.tasks.setCorePoolSize(1000);
             grant.place.lose("evicted", "the cluster has ended the grant");
-            grant.place.tick(Clock.NEVER - 1);
+            grant.place.tick(Clock.now() + 2 * grant.place.lease.ttl);
             client.threads.tasks.setThreadFactory(usual);
             assertFalse(grant.place.isReleased());
         }
