@@ -99,11 +99,11 @@ final class Calls {
 
     /**
      * Waits for news of a lease. Its renewals usually find another node first, so this call outlasts a stall. It races
-     * only after some failures, and never beside a renewal. Otherwise each failover would cost twice the handshakes.
+     * only after some failures. Otherwise each failover would cost twice the handshakes.
      *
-     * @return null if a renewal is due, whose answer has the news too
+     * @return null in place of a race if a renewal is late, because its answer has the news too
      */
-    Json watch(Route.Call call, long timeout, BooleanSupplier isRenewalDue) throws InterruptedException {
+    Json watch(Route.Call call, long timeout, BooleanSupplier isRenewalLate) throws InterruptedException {
         for (int failures = 0; failures < 3 && routes.mayPoll(); failures++) {
             Json news = pollOnce(call, POLL, Clock.now() + 3 * POLL);
             if (news != null) {
@@ -114,7 +114,8 @@ final class Calls {
         // At a balancer, only a new connection leaves a node that keeps failing.
         routes.leave(Lane.POLL);
         routes.threads.sleep(routes.mayPoll() ? 0 : 1000);
-        return isRenewalDue.getAsBoolean() ? null : ask(withPoll(call, 0), Clock.now() + timeout);
+        routes.threads.checkOpen();
+        return isRenewalLate.getAsBoolean() ? null : ask(withPoll(call, 0), Clock.now() + timeout);
     }
 
     private static Route.Call withPoll(Route.Call call, long millis) {

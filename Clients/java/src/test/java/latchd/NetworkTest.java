@@ -159,6 +159,17 @@ class NetworkTest extends Fixture {
     }
 
     @Test
+    void theWatchOfAClosedClientFailsAlsoBesideALateRenewal() throws Exception {
+        Route.Call call = client.acquire(name, LONG).place.lease.call("PollLease", new Json());
+        until(() -> {
+            client.routes.makeRoom();
+            return !client.routes.mayPoll();
+        });
+        client.close();
+        fails(Kind.CLOSED, () -> client.calls.watch(call, 1000, () -> true));
+    }
+
+    @Test
     void aCrowdSlowsDownUntilAFurtherTryWinsAndALoneRenewalNeverWaits() {
         Turns crowd = new Turns();
         assertEquals(15, LongStream.range(0, 4000).filter(now -> crowd.take(0, now)).count());
