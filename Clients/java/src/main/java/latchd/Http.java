@@ -25,10 +25,12 @@ final class Http {
     record Response(int status, Map<String, String> fields, String body) { }
 
     /**
-     * A handshake needs one of these while it computes. Side by side, many would all end late, and take the processor
-     * from the answers that make them needless.
+     * So many handshakes of renewals compute at a time, and as many others. Dozens would all end late, and take the
+     * processor from the answers that make them needless. One would get too little of it beside a busy program.
      */
-    static final Semaphore PROCESSORS = new Semaphore(Runtime.getRuntime().availableProcessors(), true);
+    private static final int WIDTH = Math.max(4, Runtime.getRuntime().availableProcessors());
+    static final Semaphore RENEWALS = new Semaphore(WIDTH, true);
+    static final Semaphore OTHERS = new Semaphore(WIDTH, true);
 
     /** Closing this ends any wait for the network at once. Closing the TLS above it may block. */
     final Socket socket = new Socket(Proxy.NO_PROXY) {
@@ -37,12 +39,13 @@ final class Http {
             return new FilterInputStream(super.getInputStream()) {
                 @Override
                 public int read(byte[] bytes, int offset, int length) throws IOException {
-                    if (!hasProcessor || available() > 0) {
+                    Semaphore own = held;
+                    if (own == null || available() > 0) {
                         return in.read(bytes, offset, length);
                     }
-                    leaveProcessor();
+                    leave();
                     int count = in.read(bytes, offset, length);
-                    takeProcessor();
+                    enter(own);
                     return count;
                 }
             };
@@ -51,9 +54,10 @@ final class Http {
     private Socket stream = socket;
     private InputStream input;
     private boolean isSent;
-    private boolean hasProcessor;
+    /** The gate of the handshake, while it computes. */
+    private Semaphore held;
 
-    void connect(String address, SSLContext context) throws IOException {
+    void connect(String address, SSLContext context, Semaphore gate) throws IOException {
         String host = address.substring(0, address.lastIndexOf(':'));
         socket.connect(new InetSocketAddress(host, Integer.parseInt(address.substring(host.length() + 1))));
         socket.setTcpNoDelay(true);
@@ -62,29 +66,29 @@ final class Http {
             // The JDK sends a name by itself only if it has a dot.
             settings.setServerNames(host.matches("[a-z0-9-]+") ? List.of(new SNIHostName(host)) : null);
             try {
-                takeProcessor();
+                enter(gate);
                 stream = context.getSocketFactory().createSocket(socket, host, socket.getPort(), true);
                 ((SSLSocket) stream).setSSLParameters(settings);
                 ((SSLSocket) stream).startHandshake();
             } finally {
-                leaveProcessor();
+                leave();
             }
         }
         input = new BufferedInputStream(stream.getInputStream());
     }
 
-    private void takeProcessor() throws IOException {
-        PROCESSORS.acquireUninterruptibly();
-        hasProcessor = true;
+    private void enter(Semaphore gate) throws IOException {
+        gate.acquireUninterruptibly();
+        held = gate;
         if (socket.isClosed()) {
             throw new SocketException("Socket closed");
         }
     }
 
-    private void leaveProcessor() {
-        if (hasProcessor) {
-            hasProcessor = false;
-            PROCESSORS.release();
+    private void leave() {
+        if (held != null) {
+            held.release();
+            held = null;
         }
     }
 

@@ -26,6 +26,8 @@ final class Route {
     volatile boolean isBusy;
     /** Whether the newest try belongs to another lane than the renewals. */
     volatile boolean isLent;
+    /** Whether the newest try is a renewal. */
+    volatile boolean isRenewal;
     /** Whether the newest try has opened the connection. */
     volatile boolean isNew;
     /** Far in the past unless the connection is open and has had an answer. */
@@ -50,6 +52,7 @@ final class Route {
             + (cluster == null ? "" : "\r\nlatchd-cluster: " + cluster) + "\r\ncontent-type: application/json"
             + "\r\ncontent-length: " + body.getBytes(UTF_8).length + "\r\n\r\n" + body).getBytes(UTF_8);
         long sentAt = Clock.now();
+        isRenewal = "Renew".equals(call.method());
         isBusy = true;
         isNew = answeredAt < 0;
         // A larger request may block the writer.
@@ -64,7 +67,7 @@ final class Route {
         Reply reply;
         try {
             if (answeredAt < 0) {
-                http.connect(address, context);
+                http.connect(address, context, isRenewal ? Http.RENEWALS : Http.OTHERS);
             }
             Http.Response response = http.exchange(request, timeout);
             Json body = Json.parse(response.body());

@@ -67,9 +67,8 @@ final class Routes {
      * No other call closes the connection of the renewals, which may be the only one that works.
      */
     synchronized void putBack(Route route) {
-        boolean renews = route.isBusy && "Renew".equals(route.owner.method());
         boolean stays =
-            renews ? endpoints.isMember(route.address) || route.lane == Lane.CALL : route.lane == Lane.RENEWAL;
+            route.isRenewal ? endpoints.isMember(route.address) || route.lane == Lane.CALL : route.lane == Lane.RENEWAL;
         if (route.isBusy && !stays) {
             close(one -> one == route);
         }

@@ -25,7 +25,7 @@ class HttpTest extends Fixture {
 
     private static Socket accept(Http http) throws IOException {
         try (ServerSocket listener = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-            http.connect("127.0.0.1:" + listener.getLocalPort(), null);
+            http.connect("127.0.0.1:" + listener.getLocalPort(), null, null);
             return listener.accept();
         }
     }

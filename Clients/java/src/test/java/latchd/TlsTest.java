@@ -10,9 +10,9 @@ import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
 import javax.net.ssl.SSLContext;
 import latchd.LatchException.Kind;
 import latchd.Routes.Lane;
@@ -130,35 +130,24 @@ class TlsTest extends Fixture {
     }
 
     @Test
-    void aHandshakeNeedsAProcessorOnlyWhileItComputes() throws Exception {
-        int processors = Runtime.getRuntime().availableProcessors();
-        try (ServerSocket silent = new ServerSocket(0, processors + 1, InetAddress.getLoopbackAddress())) {
-            List<Socket> waiting = new ArrayList<>();
-            while (waiting.size() <= processors) {
-                waiting.add(dial(new Http(), silent));
-                assertEquals(22, waiting.get(waiting.size() - 1).getInputStream().read());
-            }
-            Http overtaken = new Http();
-            Http.PROCESSORS.acquire(processors);
-            try {
-                waiting.add(0, dial(overtaken, silent));
-                until(Http.PROCESSORS::hasQueuedThreads);
-                overtaken.socket.close();
-            } finally {
-                Http.PROCESSORS.release(processors);
-            }
-            assertEquals(-1, waiting.get(0).getInputStream().read());
-            for (Socket socket : waiting) {
-                socket.close();
+    void aHandshakePassesItsGateForEachStepAndWaitsOutside() throws Exception {
+        Semaphore gate = new Semaphore(0);
+        try (ServerSocket server = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+            Job<Void> dial = spawn(() -> {
+                new Http().connect("127.0.0.1:" + server.getLocalPort(), SSLContext.getDefault(), gate);
+                return null;
+            });
+            try (Socket socket = server.accept()) {
+                until(gate::hasQueuedThreads);
+                gate.release();
+                assertEquals(22, socket.getInputStream().read());
+                gate.acquire();
+                socket.getOutputStream().write("HTTP/1.1 400 X".getBytes(StandardCharsets.UTF_8));
+                until(gate::hasQueuedThreads);
+                gate.release();
+                dial.thread().join();
+                assertEquals(1, gate.availablePermits());
             }
         }
-    }
-
-    private static Socket dial(Http http, ServerSocket server) throws Exception {
-        spawn(() -> {
-            http.connect("127.0.0.1:" + server.getLocalPort(), SSLContext.getDefault());
-            return null;
-        });
-        return server.accept();
     }
 }
