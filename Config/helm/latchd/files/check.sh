@@ -3,7 +3,7 @@
 
 # A node with other names or certificates would not find the others again.
 check_identity() { # READY-NODE
-    if probe "$1" livez --proto-default https --insecure; then had=/tls/admin; else had=''; fi
+    if probe "$1" livez --retry 2 --proto-default https --insecure; then had=/tls/admin; else had=''; fi
     [ "$had" = "${LATCHCTL_TLS:-}" ] || refuse "nodes with and without certificates refuse each other." \
         "To change tls.source, put all pods into stoppedPods with it, delete them, and empty the list again."
     if [ -n "$ISSUER" ]; then
@@ -13,15 +13,19 @@ check_identity() { # READY-NODE
         [ "${kind:-Issuer}/$(field name)" = "$ISSUER" ] || refuse "certificates of $ISSUER would split the cluster." \
             "If it has the present CA, upgrade with skipCheck=true. Else put all pods into stoppedPods, and delete them."
     fi
-    answer=$(latchctl status --json 2> errors) || true
+    # `status` asks each node only once, and a busy machine may miss all answers.
+    for _ in 1 2 3; do
+        answer=$(latchctl status --json 2> errors) || true
+        [ "$(field cluster)" != "$CLUSTER" ] || return 0
+    done
     field cluster | grep -qvx null ||
         refuse "pods are ready, but none answers to $NAME-admin. Mend that Secret." "$(latchctl members 2>&1)"
-    [ "$(field cluster)" = "$CLUSTER" ] || refuse "a cluster keeps its name. Set cluster: $(field cluster)"
+    refuse "a cluster keeps its name. Set cluster: $(field cluster)"
 }
 
 check_start() { # READY-NODE
     case $LISTEN in
-        0.0.0.0) probe "$1" livez --ipv4 || refuse 'the pods have no IPv4. Set listen: "[::]"' ;;
+        0.0.0.0) probe "$1" livez --retry 2 --ipv4 || refuse 'the pods have no IPv4. Set listen: "[::]"' ;;
         *) [ -e /proc/net/if_inet6 ] || refuse "the pods have no IPv6. Set listen: 0.0.0.0" ;;
     esac
     get "pods/$(pod_of "$1")" || true
