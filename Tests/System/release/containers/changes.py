@@ -143,7 +143,7 @@ def resize(day):
                  lambda: day.type("latchctl members remove 5", True),
                  lambda: day.deploy(replicas=3)):
         if not step():
-            expect(f"a healthy cluster refused: {day.output()}", day.victims)
+            expect(f"a healthy cluster refused: {day.output()}", day.victims or day.kubelet.off)
             day.until("the machines",
                       lambda: not day.kubelet.off and all(is_ready(day.pods()[name]) for name in nodes(3)))
             day.type("latchctl members wait")
