@@ -88,6 +88,26 @@ struct NodeLinkTests {
 
     private static let thread = LibraryThread()
 
+    @Test("a library thread that always has a job still reads its sockets")
+    func busyThread() async throws {
+        let isAccepted = Mutex(false)
+        let server = try await ServerBootstrap(group: Self.thread.loop)
+            .childChannelInitializer { channel in
+                isAccepted.withLock { $0 = true }
+                return channel.close()
+            }
+            .bind(host: "127.0.0.1", port: 0).get()
+        defer { server.close(promise: nil) }
+        let address = try #require(server.localAddress)
+        let busy = Self.thread.start {
+            _ = ClientBootstrap(group: .singletonMultiThreadedEventLoopGroup).connect(to: address)
+            let end = ContinuousClock.now + .seconds(60)
+            while !isAccepted.withLock({ $0 }), .now < end { await Task.yield() }
+            return isAccepted.withLock { $0 }
+        }
+        #expect(await busy.value)
+    }
+
     @Test("it begins at the working address of a name, and a spare one takes each in turn")
     func order() throws {
         let all = try ["127.0.0.1", "::1", "127.0.0.3"].map {

@@ -22,7 +22,7 @@ final class LibraryThread: TaskExecutor {
 
     func enqueue(_ job: consuming ExecutorJob) {
         let job: UnownedJob = UnownedJob(job)
-        loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+        connects.run(on: loop) { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 
     /// Returns when the connections that are waiting now have begun.
@@ -41,15 +41,24 @@ final class LibraryThread: TaskExecutor {
     }
 }
 
-/// Lets a thread begin only a few connections before it reads its sockets again. NIO reads them
-/// only when no task is left. A thread that is short of CPU would otherwise never see its answers,
-/// and would open more and more connections to get them.
+/// Lets a thread begin only a few connections and jobs before it reads its sockets again. NIO reads
+/// them only when no task is left. A thread that is short of CPU would otherwise never see its
+/// answers, and would make more and more tries to get them.
 final class ConnectQueue: NIOEventLoopMetricsDelegate {
     static let width: Int = 4
+    static let mostJobs: Int = 64
 
     private struct State {
         var begun: Int = 0
         var waiting: CircularBuffer<EventLoopPromise<Void>> = []
+        var jobsRun: Int = 0
+        var jobs: CircularBuffer<(loop: any EventLoop, run: @Sendable () -> Void)> = []
+
+        mutating func takeJob() -> (@Sendable () -> Void)? {
+            guard jobsRun < ConnectQueue.mostJobs, let job = jobs.popFirst() else { return nil }
+            jobsRun += 1
+            return job.run
+        }
     }
 
     private let state: Mutex<State> = Mutex(State())
@@ -64,7 +73,15 @@ final class ConnectQueue: NIOEventLoopMetricsDelegate {
         }
     }
 
+    func run(on loop: any EventLoop, _ job: @escaping @Sendable () -> Void) {
+        loop.execute {
+            self.state.withLock { $0.jobs.append((loop, job)) }
+            self.serve()
+        }
+    }
+
     private func serve() {
+        while let job = state.withLock({ $0.takeJob() }) { job() }
         while let turn = state.withLock({ $0.begun < Self.width ? $0.waiting.popFirst() : nil }) {
             turn.succeed()
         }
@@ -73,8 +90,8 @@ final class ConnectQueue: NIOEventLoopMetricsDelegate {
     /// The thread turns to its sockets now. Only a task from another thread wakes it there.
     func processedTick(info: NIOEventLoopTickInfo) {
         let loop: (any EventLoop)? = state.withLock { state in
-            state.begun = 0
-            return state.waiting.first?.futureResult.eventLoop
+            (state.begun, state.jobsRun) = (0, 0)
+            return state.jobs.first?.loop ?? state.waiting.first?.futureResult.eventLoop
         }
         if let loop { waker.async { loop.execute(self.serve) } }
     }
