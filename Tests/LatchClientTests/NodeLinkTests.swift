@@ -101,7 +101,7 @@ struct NodeLinkTests {
         let address = try #require(server.localAddress)
         let busy = Self.thread.start {
             _ = ClientBootstrap(group: .singletonMultiThreadedEventLoopGroup).connect(to: address)
-            let end = ContinuousClock.now + .seconds(60)
+            let end = ContinuousClock.now + .seconds(hangGuard)
             while !isAccepted.withLock({ $0 }), .now < end { await Task.yield() }
             return isAccepted.withLock { $0 }
         }
