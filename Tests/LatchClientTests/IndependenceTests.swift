@@ -125,6 +125,22 @@ struct IndependenceTests {
         await #expect(processExitsWith: .success) { try await starve(hasLeases: true) }
         await #expect(processExitsWith: .success) { try await starve(hasLeases: false) }
     }
+
+    @Test("a burst of jobs goes on while the program blocks all threads of Dispatch")
+    func blockedQueues() async {
+        await #expect(processExitsWith: .success) {
+            for _ in 0..<1_000 {
+                DispatchQueue(label: "blocked").async { Thread.sleep(forTimeInterval: 3_600) }
+            }
+            let steps = Starvation()
+            LibraryThread.renewals.start {
+                for _ in 0..<1_000 { await Task.yield() }
+                steps.mayFinish.store(true, ordering: .relaxed)
+            }
+            steps.wait("the jobs") { steps.mayFinish.load(ordering: .relaxed) }
+            _exit(0)
+        }
+    }
 }
 
 /// The steps of a program that computes on all threads of the cooperative pool.

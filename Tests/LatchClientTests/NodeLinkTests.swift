@@ -47,7 +47,7 @@ struct NodeLinkTests {
             let links = try await loop.submit { [settings] in
                 let all = (0..<20).map { _ in NodeLink.connect(to: client.endpoints[0], settings) }
                 for attempt in all[8..<12] { attempt.giveUp() }
-                Self.thread.connects.add(end)
+                Self.thread.enqueue(turn: end)
                 // This task runs before the thread reads a socket, so it overtakes that turn.
                 loop.execute { hasRun.store(true, ordering: .relaxed) }
                 return (all[..<8] + all[12...]).map(\.link)

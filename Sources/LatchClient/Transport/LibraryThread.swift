@@ -12,23 +12,28 @@ final class LibraryThread: TaskExecutor {
     static let releases: LibraryThread = LibraryThread()
 
     let loop: any EventLoop
-    let connects: ConnectQueue = ConnectQueue()
+    private let pacer: Pacer = Pacer()
     private let group: MultiThreadedEventLoopGroup
 
     init() {
-        group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: connects)
+        group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: pacer)
         loop = group.next()
     }
 
     func enqueue(_ job: consuming ExecutorJob) {
         let job: UnownedJob = UnownedJob(job)
-        connects.run(on: loop) { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+        loop.execute { self.pacer.add { job.runSynchronously(on: self.asUnownedTaskExecutor()) } }
+    }
+
+    /// Lets `turn` succeed when a connection may begin. One that has failed takes no room.
+    func enqueue(turn: EventLoopPromise<Void>) {
+        loop.execute { self.pacer.add(turn) }
     }
 
     /// Returns when the connections that are waiting now have begun.
     func waitForTurn() async throws {
         let turn: EventLoopPromise<Void> = loop.makePromise()
-        connects.add(turn)
+        enqueue(turn: turn)
         try await turn.getOrFailOnCancel()
     }
 
@@ -44,56 +49,55 @@ final class LibraryThread: TaskExecutor {
 /// Lets a thread begin only a few connections and jobs before it reads its sockets again. NIO reads
 /// them only when no task is left. A thread that is short of CPU would otherwise never see its
 /// answers, and would make more and more tries to get them.
-final class ConnectQueue: NIOEventLoopMetricsDelegate {
-    static let width: Int = 4
-    static let mostJobs: Int = 64
+private final class Pacer: NIOEventLoopMetricsDelegate {
+    typealias Job = @Sendable () -> Void
 
     private struct State {
-        var begun: Int = 0
-        var waiting: CircularBuffer<EventLoopPromise<Void>> = []
-        var jobsRun: Int = 0
-        var jobs: CircularBuffer<(loop: any EventLoop, run: @Sendable () -> Void)> = []
+        var jobs: CircularBuffer<Job> = []
+        var turns: CircularBuffer<EventLoopPromise<Void>> = []
+        /// How many may still begin before the next read.
+        var room: (jobs: Int, turns: Int) = Pacer.room
 
-        mutating func takeJob() -> (@Sendable () -> Void)? {
-            guard jobsRun < ConnectQueue.mostJobs, let job = jobs.popFirst() else { return nil }
-            jobsRun += 1
-            return job.run
+        mutating func takeJob() -> Job? {
+            guard room.jobs > 0, !jobs.isEmpty else { return nil }
+            room.jobs -= 1
+            return jobs.removeFirst()
         }
     }
 
+    private static let room: (jobs: Int, turns: Int) = (64, 4)
+    /// It is no queue of Dispatch, because the program can block all threads of those.
+    private static let waker: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(
+        numberOfThreads: 1)
+    private let waker: any EventLoop = Pacer.waker.next()
     private let state: Mutex<State> = Mutex(State())
-    private let waker: DispatchQueue = DispatchQueue(label: "latchd.connects")
 
-    /// Lets `turn` succeed when a connection may begin. One that has failed takes no room.
     func add(_ turn: EventLoopPromise<Void>) {
-        turn.futureResult.eventLoop.execute {
-            turn.futureResult.whenSuccess { self.state.withLock { $0.begun += 1 } }
-            self.state.withLock { $0.waiting.append(turn) }
-            self.serve()
-        }
+        turn.futureResult.whenSuccess { self.state.withLock { $0.room.turns -= 1 } }
+        state.withLock { $0.turns.append(turn) }
+        serve()
     }
 
-    func run(on loop: any EventLoop, _ job: @escaping @Sendable () -> Void) {
-        loop.execute {
-            self.state.withLock { $0.jobs.append((loop, job)) }
-            self.serve()
-        }
+    func add(_ job: @escaping Job) {
+        state.withLock { $0.jobs.append(job) }
+        serve()
     }
 
     private func serve() {
         while let job = state.withLock({ $0.takeJob() }) { job() }
-        while let turn = state.withLock({ $0.begun < Self.width ? $0.waiting.popFirst() : nil }) {
+        while let turn = state.withLock({ $0.room.turns > 0 ? $0.turns.popFirst() : nil }) {
             turn.succeed()
         }
     }
 
     /// The thread turns to its sockets now. Only a task from another thread wakes it there.
     func processedTick(info: NIOEventLoopTickInfo) {
-        let loop: (any EventLoop)? = state.withLock { state in
-            (state.begun, state.jobsRun) = (0, 0)
-            return state.jobs.first?.loop ?? state.waiting.first?.futureResult.eventLoop
+        let isDone: Bool = state.withLock { state in
+            state.room = Self.room
+            return state.jobs.isEmpty && state.turns.isEmpty
         }
-        if let loop { waker.async { loop.execute(self.serve) } }
+        guard !isDone, let loop = MultiThreadedEventLoopGroup.currentEventLoop else { return }
+        waker.execute { loop.execute(self.serve) }
     }
 }
 

@@ -93,7 +93,7 @@ final class NodeLink: Sendable {
         turn.futureResult.whenSuccess {
             dial(endpoint, settings, isSpare: isSpare, within: limit, made)
         }
-        if let thread = settings.thread { thread.connects.add(turn) } else { turn.succeed() }
+        if let thread = settings.thread { thread.enqueue(turn: turn) } else { turn.succeed() }
         return Attempt(
             link: made.futureResult.flatMapErrorThrowing { throw NotConnected($0) }, limit: limit,
             made: made)
