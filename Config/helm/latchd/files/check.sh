@@ -16,8 +16,10 @@ check_identity() { # READY-NODE
     # `status` asks each node only once, and a busy machine may miss all answers.
     for _ in 1 2 3; do
         answer=$(latchctl status --json 2> errors) || true
-        [ "$(field cluster)" != "$CLUSTER" ] || return 0
+        if field cluster | grep -qvx null; then break; fi
+        sleep 1
     done
+    [ "$(field cluster)" != "$CLUSTER" ] || return 0
     field cluster | grep -qvx null ||
         refuse "pods are ready, but none answers to $NAME-admin. Mend that Secret." "$(latchctl members 2>&1)"
     refuse "a cluster keeps its name. Set cluster: $(field cluster)"
