@@ -143,7 +143,7 @@ def resize(day):
                  lambda: day.type("latchctl members remove 5", True),
                  lambda: day.deploy(replicas=3)):
         if not step():
-            expect(f"a healthy cluster refused: {day.output()}", day.victims or day.kubelet.off)
+            expect(f"a healthy cluster refused: {day.output()}", day.victims)
             day.until("the machines",
                       lambda: not day.kubelet.off and all(is_ready(day.pods()[name]) for name in nodes(3)))
             day.type("latchctl members wait")
@@ -165,8 +165,9 @@ def replace_volume(day, name, is_lost=False):
 
 
 def lose_volume(day):
-    candidates = day.random.sample(nodes(day.voters), day.voters)
-    replace_volume(day, day.switch_off(candidates) or day.victims[0], is_lost=True)
+    lost = []
+    day.switch_off(day.random.sample(nodes(day.voters), day.voters), lost)
+    replace_volume(day, (lost or day.victims)[0], is_lost=True)
     return True
 
 

@@ -163,19 +163,19 @@ class Day:
 
     # The accidents
 
-    def switch_off(self, candidates):
-        """Kills and returns the first pod that the cluster can spare. A deleted pod counts as gone."""
+    def switch_off(self, candidates, victims):
+        """Adds the first pod that the cluster can spare to `victims`, and kills it. A deleted pod counts as gone."""
         self.kubelet.is_late = True
         try:
             working = {name for name, pod in self.pods().items() if is_ready(pod)} - self.kubelet.off
             working &= set(nodes(self.voters))
             for name in candidates:
                 if name in working and len(working) - 1 > self.voters // 2:
+                    victims.append(name)
                     self.kubelet.off.add(name)
                     self.until(f"the end of {name}", lambda name=name: not (
                         name in self.running() or is_ready(self.pods()[name])))
-                    return name
-            return None
+                    return
         finally:
             self.kubelet.is_late = False
 
@@ -185,9 +185,6 @@ class Day:
         candidates, victims, is_over = self.random.sample(nodes(self.voters), self.voters), [], threading.Event()
         begins, lasts, self.victims = self.random.uniform(0, 10), self.random.uniform(15, 25), victims
         known, latest = len(self.kubelet.all), time.monotonic() + 30
-
-        def strike():
-            victims.extend(filter(None, [self.switch_off(candidates)]))
 
         def has_begun():
             return len(self.kubelet.all) > known or time.monotonic() > latest or any(
@@ -200,13 +197,13 @@ class Day:
             if kind == "during":
                 is_over.wait(begins)
                 while not victims and not is_over.wait(0.2):
-                    strike()
+                    self.switch_off(candidates, victims)
             is_over.wait(lasts)
             self.kubelet.off.difference_update(victims)
 
         if kind == "before":
             for _ in range(self.random.randint(1, self.voters // 2)):
-                strike()
+                self.switch_off(candidates, victims)
         thread = self.threads.submit(happen)
         try:
             yield
