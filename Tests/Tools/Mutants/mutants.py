@@ -13,10 +13,17 @@ must be an oracle that the mutant names. The simulator does not use the storage:
 storage's tests, and one of the suites that its oracle names has to fall. A failure is a kill only if the same
 seed, or the same test, passes in the same build without a mutant. Exit status: 0 all killed, 1 not, or
 something fails without a mutant, 2 the catalogue or the build is broken.
+
+The results of the seeds are kept beside the simulator, so an interrupted run resumes. They count only for the
+same simulator and the same version of this script.
 """
 import argparse
 import concurrent.futures
+import contextlib
 import functools
+import hashlib
+import itertools
+import json
 import os
 import re
 import shutil
@@ -223,6 +230,11 @@ def environment(number, **more):
     return variables
 
 
+def has_trapped(status: int) -> bool:
+    """A signal from outside says nothing about the mutant."""
+    return status < 0 and -status not in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGKILL)
+
+
 def simulate(program, number, first, count, seconds=SECONDS_PER_SEED):
     command = ["sh", "-c", f'ulimit -c 0; ulimit -S -t {seconds + count}; exec "$@"', "sh"]
     command += [program, "--quiet", "--threads", "1", "--first", str(first), "--seeds", str(count)]
@@ -235,7 +247,7 @@ def simulate(program, number, first, count, seconds=SECONDS_PER_SEED):
     if last:
         told = next((line for line in reversed(lines[:-1]) if line.startswith(last[1] + ":")), "")
         return Run(int(last[2]), last[1], told)
-    if done.returncode < 0:
+    if has_trapped(done.returncode):
         seed = re.search(r"latchsim --seed (\d+)", done.stderr)
         if count > 1 and (not seed or done.returncode == -signal.SIGXCPU):
             # Find the seed. The one that ran when the time was over may not have used it up.
@@ -251,18 +263,27 @@ def simulate(program, number, first, count, seconds=SECONDS_PER_SEED):
         return Run(
             int(seed[1]) if seed else first, f"trap {reason or signal.Signals(-done.returncode).name}",
             done.stderr.strip())
-    fail(f"latchsim ended with {done.returncode}: {done.stderr.strip() or lines[-1]}")
+    fail(f"latchsim ended with {done.returncode} (mutant {number}, seeds from {first}): {done.stderr.strip() or lines[-1]}")
+
+
+@functools.cache
+def results_of(program: str) -> str:
+    with open(program, "rb") as file, open(__file__, "rb") as script:
+        return f"{program}-results/{hashlib.sha256(file.read() + script.read()).hexdigest()}"
 
 
 def attempt(program, number, first, count, compares, seconds=SECONDS_PER_SEED):
     """Runs the seeds in one process. To compare traces, also runs them in a process with other hash seeds."""
+    kept = f"{results_of(program)}/{number}-{first}-{count}-{compares}-{seconds}"
+    with contextlib.suppress(FileNotFoundError, json.JSONDecodeError), open(kept) as file:
+        return Run(**json.load(file))
     run = simulate(program, number, first, count, seconds)
     if compares and not run.oracle and simulate(program, number, first, count).traces != run.traces:
-        return Run(first, "I21 determinism, two processes")
+        run = Run(first, "I21 determinism, two processes")
+    write(kept, json.dumps(vars(run)).encode(), set())
     return run
 
 
-@functools.cache
 def without_mutant(program: str, seed: int, compares: bool) -> Run:
     """Runs one seed in half of the time. So a seed that is slow anyway kills no mutant by the limit."""
     return attempt(program, 0, seed, 1, compares, SECONDS_PER_SEED // 2)
@@ -335,10 +356,9 @@ def run_seeds(program, mutants, bases, jobs, minutes):
         seeds, run = hunt(program, mutant, base, until, failures)
         table.note(mutant, base, seeds, run)
 
+    # After an error or Ctrl-C, map() begins no more work.
     with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
-        work = [pool.submit(one, mutant, base) for mutant in mutants for base in bases]
-        for future in work:
-            future.result()
+        list(pool.map(lambda pair: one(*pair), itertools.product(mutants, bases)))
     failures.update(run_kept(program, mutants))
     for failure in sorted(failures):
         print(failure)
@@ -393,7 +413,7 @@ def fallen_tests(program, number, suites=()):
             return ["the tests never end"]
         if done.returncode == 0:
             return []
-        if done.returncode < 0:
+        if has_trapped(done.returncode):
             text = re.search(r"(?:Fatal error|Precondition failed): (.*)", done.stdout)
             return [f"trap {text[1] if text else signal.Signals(-done.returncode).name}"]
         try:
@@ -477,11 +497,11 @@ def main():
     of_simulator = [mutant for mutant in chosen if not mutant.is_of_storage]
     bases = BASES[:options.bases]
     all_killed = True
-    if of_storage:
-        all_killed &= run_tests(os.path.join(built, "latchdPackageTests.xctest"), of_storage, options.jobs)
     if of_simulator:
         all_killed &= run_seeds(
             os.path.join(built, "latchsim"), of_simulator, bases, options.jobs, options.minutes)
+    if of_storage:
+        all_killed &= run_tests(os.path.join(built, "latchdPackageTests.xctest"), of_storage, options.jobs)
     sys.exit(0 if all_killed else 1)
 
 
