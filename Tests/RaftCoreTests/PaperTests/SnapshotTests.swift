@@ -25,18 +25,6 @@ struct SnapshotTests {
         return settings
     }
 
-    /// A leader of term 2. Its log begins after a durable snapshot of the first four entries.
-    private static func compactedLeader() throws -> TestServer {
-        var server = try TestServer.servingLeader(
-            term: 2, terms: [1, 1, 1], settings: settings())
-        server.step(
-            .snapshotTaken(
-                MachineImage(
-                    after: LogPosition(index: LogIndex(4), term: Term(2)), data: data)))
-        server.persisted()
-        return server
-    }
-
     /// Commits the log of a leader of term 3 with server 3, and takes a durable snapshot.
     private static func compact(_ server: inout TestServer, through index: UInt64) {
         server.persisted()
@@ -90,8 +78,6 @@ struct SnapshotTests {
 
     @Test("a follower whose next entry is compacted gets the snapshot, chunk by chunk (C10, C11)")
     func leaderSendsChunks() throws {
-        var server = try Self.compactedLeader()
-        server.step(.peerUnreachable(TestServer.two), .peerReachable(TestServer.two))
         var lagging = try Self.leaderInTransfer()
         var effects = lagging.effects
         #expect(effects.appends(to: TestServer.two).isEmpty)
