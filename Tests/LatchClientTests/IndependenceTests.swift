@@ -133,11 +133,13 @@ struct IndependenceTests {
                 DispatchQueue(label: "blocked").async { Thread.sleep(forTimeInterval: 3_600) }
             }
             let steps = Starvation()
+            DispatchQueue(label: "last").async { steps.hasPoolRun.store(true, ordering: .relaxed) }
             LibraryThread.renewals.start {
                 for _ in 0..<1_000 { await Task.yield() }
                 steps.mayFinish.store(true, ordering: .relaxed)
             }
             steps.wait("the jobs") { steps.mayFinish.load(ordering: .relaxed) }
+            precondition(!steps.hasPoolRun.load(ordering: .relaxed), "Dispatch had a thread left")
             _exit(0)
         }
     }
