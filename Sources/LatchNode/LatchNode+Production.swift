@@ -8,15 +8,19 @@ import Sockets
 
 extension LatchNode {
     /// A large transaction holds all later entries back, so it must find a free thread. Beside it
-    /// run at most a snapshot, a backup, two large reads, a search of leases, and short work.
-    private static let background: NIOThreadPool = {
-        let pool = NIOThreadPool(numberOfThreads: 8)
-        pool.start()
-        return pool
-    }()
+    /// run at most a backup, two large reads, a search of leases, and short work.
+    private static let background: BackgroundRunner = runner(threads: 7)
+    /// glibc gives freed memory back to the heap of the thread that allocated it. So each thread
+    /// that has decoded a snapshot would keep room for a whole state.
+    private static let snapshots: BackgroundRunner = runner(threads: 1)
 
-    /// Creates a node with real storage and real sockets. Snapshots are encoded and decoded on
-    /// blocking threads.
+    private static func runner(threads: Int) -> BackgroundRunner {
+        let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: threads)
+        pool.start()
+        return { work in pool.submit { _ in work() } }
+    }
+
+    /// Creates a node with real storage, real sockets and real threads.
     ///
     /// - Throws: The errors of the designated initializer.
     package convenience init(
@@ -30,8 +34,7 @@ extension LatchNode {
         var links: PeerTransport?
         try self.init(
             settings: settings, disk: storage, recovered: recovered, loop: loop, seed: seed,
-            logger: logger,
-            runInBackground: { work in Self.background.submit { _ in work() } },
+            logger: logger, runInBackground: Self.background, runForSnapshots: Self.snapshots,
             onHalt: onHalt,
             links: { onEvent in
                 let transport = PeerTransport(

@@ -18,6 +18,7 @@ package final class LatchNode: @unchecked Sendable {
     let storage: any NodeDisk
     let transport: any PeerLinks
     package let runInBackground: BackgroundRunner
+    let runForSnapshots: BackgroundRunner
     let inbox: Inbox
     let publication: StatusPublication
 
@@ -81,7 +82,7 @@ package final class LatchNode: @unchecked Sendable {
     package init(
         settings: NodeSettings, disk: any NodeDisk, recovered: PersistentState,
         loop: any EventLoop, seed: UInt64, logger: Logger,
-        runInBackground: @escaping BackgroundRunner,
+        runInBackground: @escaping BackgroundRunner, runForSnapshots: BackgroundRunner? = nil,
         onHalt: @escaping @Sendable (HaltReason) -> Void,
         links: (@escaping (PeerEvent) -> Void) -> any PeerLinks
     ) throws {
@@ -99,6 +100,7 @@ package final class LatchNode: @unchecked Sendable {
         tuning = settings.tuning
         self.storage = disk
         self.runInBackground = runInBackground
+        self.runForSnapshots = runForSnapshots ?? runInBackground
         self.loop = loop
         self.logger = logger
         inbox = Inbox(

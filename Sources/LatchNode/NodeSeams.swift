@@ -70,7 +70,7 @@ extension PeerTransport: PeerLinks {
     package func isConnected(_ server: ServerID) -> Bool { isConnected(server, by: .main) }
 }
 
-/// Runs a closure exactly once, outside the node's loop. Snapshots are encoded and decoded there.
+/// Runs a closure exactly once, outside the node's loop.
 package typealias BackgroundRunner = @Sendable (@escaping @Sendable () -> Void) -> Void
 
 /// Observes the turns of one node, on its loop. Only simulations use it.

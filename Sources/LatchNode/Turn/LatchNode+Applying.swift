@@ -219,7 +219,7 @@ extension LatchNode {
         if let result = committed.aside.take()?.result { discard(result) }
         committed.awaitSnapshot(at: snapshot.lastIncludedIndex)
         requests.failReplaced(into: &outbox)
-        runInBackground { [weak self, limits = settings.limits] in
+        runForSnapshots { [weak self, limits = settings.limits] in
             let machine = Result { () throws(DecodingFailure) in
                 try LatchMachine(restoring: snapshot, limits: limits)
             }
@@ -290,7 +290,7 @@ extension LatchNode {
         (committed.snapshotIndex, committed.bytesSinceSnapshot) = (index, 0)
         meters.snapshotBegan = loop.now.uptimeNanoseconds
         let image = machine.snapshotImage()
-        runInBackground { [weak self] in
+        runForSnapshots { [weak self] in
             let snapshot = MachineImage(
                 after: LogPosition(index: index, term: term), data: image.encoded())
             self?.storage.prepare(snapshot) { [weak self] in
