@@ -25,6 +25,8 @@ EVERY, KEPT = 1000, 100
 ROUND = 10_000
 # The write-ahead log grows in rare steps, up to its limit in Docs/Internals/Storage.md.
 WAL, MOST_WAL_BYTES = "latchd.sqlite-wal", 16 << 20
+# The changes of keys that a node keeps for etcd's watches.
+KEY_EVENTS = 10_000
 # A level series may rise by a twentieth, and by this much more.
 NOISE = {"memory MB": 4, "descriptors": 4, "threads": 4, "files": 0, "files MB": 2}
 NAMES = map("new-{}".format, itertools.count())
@@ -103,6 +105,15 @@ def etcd(address: str, tls: Path) -> None:
         client.LeaseRevoke(ID=lease)
 
 
+def fill_history(nodes: Latchd) -> None:
+    """The history of keys would otherwise grow for most of the hour."""
+    with Client(nodes.addresses[nodes.await_leader()], Path(nodes.folder, "admin")) as client:
+        lease = client.grant(3600)
+        for _ in range(KEY_EVENTS // 2):
+            client.Unlock(key=client.Lock(name=next(NAMES).encode(), lease=lease).key)
+        client.LeaseRevoke(ID=lease)
+
+
 def api(cycle: Callable[[str, Path], None], nodes: Latchd, stop: threading.Event) -> int:
     """Returns the number of whole cycles. Each has a new connection, and an election may break it off."""
     grants, addresses = 0, itertools.cycle(nodes.addresses.values())
@@ -168,6 +179,7 @@ def test_age(programs, stack, tmp_path):
         (tmp_path / name).mkdir()
     settings = f"{CALM_RAFT}snapshot: {{every_entries: {EVERY}, keep_entries: {KEPT}}}\n"
     nodes = stack.enter_context(Latchd(programs, settings=settings, is_secure=True, rights=("hold", "*")))
+    fill_history(nodes)
     relay = stack.enter_context(contextlib.closing(Relay(nodes.client.values())))
     team = Team(workers, "age", relay.endpoints, nodes.tls)
     stack.callback(team.kill)
@@ -202,10 +214,10 @@ def test_age(programs, stack, tmp_path):
     assert not growing
 
 
-def use_once(nodes: Latchd, numbers: range) -> None:
+def use_once(nodes: Latchd, numbers: range, prefix: str = "once") -> None:
     """Takes these latches in groups of 64, and frees them."""
     def take(at: int) -> None:
-        first, *also = ({"namespace": "default", "name": f"once-{number}"} for number in numbers[at:at + 64])
+        first, *also = ({"namespace": "default", "name": f"{prefix}-{number}"} for number in numbers[at:at + 64])
         wish = {"leaseId": lease, "requestId": at + 1, "latch": first, "also": also, "participant": "p"}
         assert nodes.read("LatchService/PollAcquire", acquire=wish)["fencingToken"]
 
@@ -230,6 +242,27 @@ def test_a_full_node_forgets_old_names_and_frees_their_memory(programs, stack):
     assert not nodes.queues("once-0")
     assert nodes.queues(f"once-{3 * most}")
     assert is_level("memory MB", full)
+
+
+@pytest.mark.full
+def test_a_node_uses_the_memory_of_a_replaced_state_again(programs, stack):
+    """A node holds two states while it installs a snapshot. So it needs no more memory after its third one."""
+    nodes = stack.enter_context(Latchd(programs, settings=f"{CALM_RAFT}snapshot: {{every_entries: 100, keep_entries: 10}}\n"))
+    use_once(nodes, range(20_000))
+    leader, sizes = nodes.await_leader(), []
+    # `read` asks the first node first.
+    late = max(set(nodes.ids) - {leader})
+    for _ in range(9):
+        nodes.freeze(late)
+        goal = nodes.total([leader], "latchd_raft_last_log_index") + 100
+        while nodes.total([leader], "latchd_raft_snapshot_index") <= goal:
+            use_once(nodes, range(64), "long" * 250)
+        nodes.thaw(late)
+        await_index(nodes, late, "applied", goal)
+        sizes.append(megabytes(nodes.processes[late].pid))
+    print("\nMB after each snapshot:", *map(round, sizes))
+    assert nodes.total([late], "latchd_snapshots_installed_total") >= len(sizes)
+    assert is_level("memory MB", sizes)
 
 
 @pytest.mark.parametrize("kind", NOISE)
