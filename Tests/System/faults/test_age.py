@@ -262,7 +262,7 @@ def test_a_node_uses_the_memory_of_a_replaced_state_again(programs, stack):
         sizes.append(megabytes(nodes.processes[late].pid))
     print("\nMB after each snapshot:", *map(round, sizes))
     assert nodes.total([late], "latchd_snapshots_installed_total") >= len(sizes)
-    assert is_level("memory MB", sizes)
+    assert sizes[-1] <= 1.05 * sizes[2] + NOISE["memory MB"]
 
 
 @pytest.mark.parametrize("kind", NOISE)
