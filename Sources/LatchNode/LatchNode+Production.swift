@@ -8,10 +8,10 @@ import Sockets
 
 extension LatchNode {
     /// A large transaction holds all later entries back, so it must find a free thread. Beside it
-    /// run at most a backup, two large reads, a search of leases, and short work.
-    private static let background: BackgroundRunner = runner(threads: 7)
+    /// run at most two large reads, a search of leases, and short work.
+    private static let background: BackgroundRunner = runner(threads: 6)
     /// glibc gives freed memory back to the heap of the thread that allocated it. So each thread
-    /// that has decoded a snapshot would keep room for a whole state.
+    /// that has worked on a snapshot or a backup would keep room for a whole state.
     private static let snapshots: BackgroundRunner = runner(threads: 1)
 
     private static func runner(threads: Int) -> BackgroundRunner {

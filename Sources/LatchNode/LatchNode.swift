@@ -18,7 +18,7 @@ package final class LatchNode: @unchecked Sendable {
     let storage: any NodeDisk
     let transport: any PeerLinks
     package let runInBackground: BackgroundRunner
-    let runForSnapshots: BackgroundRunner
+    package let runForSnapshots: BackgroundRunner
     let inbox: Inbox
     let publication: StatusPublication
 

@@ -42,6 +42,12 @@ def is_level(kind: str, series: list[float]) -> bool:
     return last <= 1.05 * middle + NOISE[kind]
 
 
+def is_reused(sizes: list[float]) -> bool:
+    """The first three times are the time to warm up."""
+    print("\nMB after each time:", *map(round, sizes))
+    return sizes[-1] <= 1.05 * sizes[2] + NOISE["memory MB"]
+
+
 def usage(pid: int, folder: Path) -> dict[str, float]:
     sizes = {file: file.stat().st_size for file in folder.rglob("*")}
     assert sizes.pop(folder / WAL, 0) <= MOST_WAL_BYTES
@@ -260,9 +266,19 @@ def test_a_node_uses_the_memory_of_a_replaced_state_again(programs, stack):
         nodes.thaw(late)
         await_index(nodes, late, "applied", goal)
         sizes.append(megabytes(nodes.processes[late].pid))
-    print("\nMB after each snapshot:", *map(round, sizes))
     assert nodes.total([late], "latchd_snapshots_installed_total") >= len(sizes)
-    assert sizes[-1] <= 1.05 * sizes[2] + NOISE["memory MB"]
+    assert is_reused(sizes)
+
+
+@pytest.mark.full
+def test_a_node_uses_the_memory_of_a_backup_again(programs, stack, tmp_path):
+    nodes = stack.enter_context(Latchd(programs, 1))
+    use_once(nodes, range(100_000))
+    sizes = []
+    for number in range(9):
+        nodes.run("latchctl", "backup", f"{tmp_path}/{number}.latch")
+        sizes += nodes.megabytes()
+    assert is_reused(sizes)
 
 
 @pytest.mark.parametrize("kind", NOISE)
