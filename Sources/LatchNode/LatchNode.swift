@@ -17,8 +17,7 @@ package final class LatchNode: @unchecked Sendable {
     let logger: Logger
     let storage: any NodeDisk
     let transport: any PeerLinks
-    package let runInBackground: BackgroundRunner
-    package let runForSnapshots: BackgroundRunner
+    let runners: (background: BackgroundRunner, snapshots: BackgroundRunner)
     let inbox: Inbox
     let publication: StatusPublication
 
@@ -99,8 +98,8 @@ package final class LatchNode: @unchecked Sendable {
         self.settings = settings
         tuning = settings.tuning
         self.storage = disk
-        self.runInBackground = runInBackground
-        self.runForSnapshots = runForSnapshots ?? runInBackground
+        let snapshots: BackgroundRunner = runForSnapshots ?? runInBackground
+        runners = (background: runInBackground, snapshots: snapshots)
         self.loop = loop
         self.logger = logger
         inbox = Inbox(

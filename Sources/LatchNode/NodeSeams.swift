@@ -105,3 +105,8 @@ package protocol TermObserver: AnyObject, Sendable {
     /// Called when this node has applied the entry that deleted a latch.
     func latchDeleted(_ deleted: DeletedLatch)
 }
+
+extension LatchNode {
+    package var runInBackground: BackgroundRunner { runners.background }
+    package var runForSnapshots: BackgroundRunner { runners.snapshots }
+}
