@@ -36,16 +36,19 @@ def thirds(series: list[float]) -> list[float]:
     return [median(series[len(series) * n // 3:len(series) * (n + 1) // 3]) for n in range(3)]
 
 
+def is_within_noise(kind: str, warm: float, last: float) -> bool:
+    return last <= 1.05 * warm + NOISE[kind]
+
+
 def is_level(kind: str, series: list[float]) -> bool:
     """The first third is the time to warm up."""
-    _, middle, last = thirds(series)
-    return last <= 1.05 * middle + NOISE[kind]
+    return is_within_noise(kind, *thirds(series)[1:])
 
 
 def is_reused(sizes: list[float]) -> bool:
     """The first three times are the time to warm up."""
     print("\nMB after each time:", *map(round, sizes))
-    return sizes[-1] <= 1.05 * sizes[2] + NOISE["memory MB"]
+    return is_within_noise("memory MB", sizes[2], sizes[-1])
 
 
 def usage(pid: int, folder: Path) -> dict[str, float]:
