@@ -34,8 +34,7 @@ extension LatchNode {
         var links: PeerTransport?
         try self.init(
             settings: settings, disk: storage, recovered: recovered, loop: loop, seed: seed,
-            logger: logger, runInBackground: Self.background, runForSnapshots: Self.snapshots,
-            onHalt: onHalt,
+            logger: logger, runners: (Self.background, Self.snapshots), onHalt: onHalt,
             links: { onEvent in
                 let transport = PeerTransport(
                     configuration: configuration, loop: loop, onEvent: onEvent)

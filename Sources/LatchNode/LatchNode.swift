@@ -17,7 +17,7 @@ package final class LatchNode: @unchecked Sendable {
     let logger: Logger
     let storage: any NodeDisk
     let transport: any PeerLinks
-    let runners: (background: BackgroundRunner, snapshots: BackgroundRunner)
+    package let runners: Runners
     let inbox: Inbox
     let publication: StatusPublication
 
@@ -80,8 +80,7 @@ package final class LatchNode: @unchecked Sendable {
     ///   no Raft server can start from the stored log.
     package init(
         settings: NodeSettings, disk: any NodeDisk, recovered: PersistentState,
-        loop: any EventLoop, seed: UInt64, logger: Logger,
-        runInBackground: @escaping BackgroundRunner, runForSnapshots: BackgroundRunner? = nil,
+        loop: any EventLoop, seed: UInt64, logger: Logger, runners: Runners,
         onHalt: @escaping @Sendable (HaltReason) -> Void,
         links: (@escaping (PeerEvent) -> Void) -> any PeerLinks
     ) throws {
@@ -98,8 +97,7 @@ package final class LatchNode: @unchecked Sendable {
         self.settings = settings
         tuning = settings.tuning
         self.storage = disk
-        let snapshots: BackgroundRunner = runForSnapshots ?? runInBackground
-        runners = (background: runInBackground, snapshots: snapshots)
+        self.runners = runners
         self.loop = loop
         self.logger = logger
         inbox = Inbox(

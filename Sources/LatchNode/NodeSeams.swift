@@ -73,6 +73,9 @@ extension PeerTransport: PeerLinks {
 /// Runs a closure exactly once, outside the node's loop.
 package typealias BackgroundRunner = @Sendable (@escaping @Sendable () -> Void) -> Void
 
+/// `snapshots` runs the work on snapshots and backups, and `background` all other work.
+package typealias Runners = (background: BackgroundRunner, snapshots: BackgroundRunner)
+
 /// Observes the turns of one node, on its loop. Only simulations use it.
 package protocol TurnObserver: AnyObject {
     /// Called when the turn has stepped all input. `effects` is executed next.
@@ -104,9 +107,4 @@ package protocol TermObserver: AnyObject, Sendable {
     func termChanged(_ change: consuming TermChange)
     /// Called when this node has applied the entry that deleted a latch.
     func latchDeleted(_ deleted: DeletedLatch)
-}
-
-extension LatchNode {
-    package var runInBackground: BackgroundRunner { runners.background }
-    package var runForSnapshots: BackgroundRunner { runners.snapshots }
 }

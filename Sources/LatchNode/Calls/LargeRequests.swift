@@ -137,7 +137,7 @@ extension LatchNode {
     /// Answers from a copy of the present state. The limit on the effort under way also limits the
     /// number of copies.
     private func answerInBackground(_ query: KeyQuery, for caller: String?, to sink: Relay) {
-        runInBackground { [machine] in
+        runners.background { [machine] in
             let result = NodeResult.answer(
                 machine.answer(query, for: caller), index: machine.lastApplied)
             sink.loop.execute { sink.complete(result) }

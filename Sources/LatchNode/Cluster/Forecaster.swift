@@ -97,7 +97,7 @@ final class Forecaster: @unchecked Sendable {
         // On disks that are always slow, frequent preemptions would stop log time for everybody.
         let isFast: Bool =
             node.raft.commitMilliseconds <= node.settings.thresholds.slowSyncMilliseconds
-        node.runInBackground { [weak node] in
+        node.runners.background { [weak node] in
             let next: Forecast = Forecast(machine: start)
             next.apply(entries, after: applied)
             let drains: Bool = next.machine.hasNewDrain(since: start, withPreemptions: isFast)

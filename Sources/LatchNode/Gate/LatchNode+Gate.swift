@@ -45,7 +45,7 @@ extension LatchNode {
     /// Searches for all parked requests, which then meet the gate again. Each takes its result
     /// along, so the requests of other leases and callers cannot make it wait again.
     private func searchParked() {
-        runInBackground { [self, machine, parked = requests.parked] in
+        runners.background { [self, machine, parked = requests.parked] in
             let (rules, revision) = (machine.access.table, machine.access.revision)
             var known: [LeaseID: [ExactText: SearchedLease]] = [:]
             let searched: [Submission] = parked.map { submission, lease in

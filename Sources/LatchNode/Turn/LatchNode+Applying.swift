@@ -193,7 +193,7 @@ extension LatchNode {
     @inline(never)
     private func applyAside(_ entry: Entry, _ record: LogRecord) {
         committed.aside = (entry.index, record, nil)
-        runInBackground { [weak self, machine] in
+        runners.background { [weak self, machine] in
             var (copy, outcomes): (LatchMachine, [Outcome]) = (machine, [])
             let deleted: [DeletedLatch] = copy.apply(entry, record, into: &outcomes)
             let result = AppliedEntry(machine: copy, outcomes: outcomes, deleted: deleted)
@@ -219,7 +219,7 @@ extension LatchNode {
         if let result = committed.aside.take()?.result { discard(result) }
         committed.awaitSnapshot(at: snapshot.lastIncludedIndex)
         requests.failReplaced(into: &outbox)
-        runForSnapshots { [weak self, limits = settings.limits] in
+        runners.snapshots { [weak self, limits = settings.limits] in
             let machine = Result { () throws(DecodingFailure) in
                 try LatchMachine(restoring: snapshot, limits: limits)
             }
@@ -290,7 +290,7 @@ extension LatchNode {
         (committed.snapshotIndex, committed.bytesSinceSnapshot) = (index, 0)
         meters.snapshotBegan = loop.now.uptimeNanoseconds
         let image = machine.snapshotImage()
-        runForSnapshots { [weak self] in
+        runners.snapshots { [weak self] in
             let snapshot = MachineImage(
                 after: LogPosition(index: index, term: term), data: image.encoded())
             self?.storage.prepare(snapshot) { [weak self] in

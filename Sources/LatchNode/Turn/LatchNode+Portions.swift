@@ -69,7 +69,7 @@ extension LatchNode {
     /// after this turn has dropped its references.
     func discard(_ value: any Sendable) {
         let garbage = Garbage(value)
-        loop.execute { [runInBackground] in runInBackground { garbage.free() } }
+        loop.execute { [runners] in runners.background { garbage.free() } }
     }
 
     func discard(entries: some Collection<Entry> & Sendable) {

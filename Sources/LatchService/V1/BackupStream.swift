@@ -89,7 +89,7 @@ final class BackupStream: @unchecked Sendable {
                 $0.summary.stateTimeMs = now - lag
                 if let age = copy.ageMilliseconds { $0.summary.ageMs = age }
             })
-        service.node.runForSnapshots { [self] in
+        service.node.runners.snapshots { [self] in
             let parts = copy.backup(cluster: cluster, life: life, version: version).encoded()
             call.loop.execute { [self] in
                 self.parts = parts

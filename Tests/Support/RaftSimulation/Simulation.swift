@@ -262,15 +262,13 @@ package final class Simulation: @unchecked Sendable {
         let edge = VirtualLoop(time: time, clock: clock) { [unowned self] in turnDelay() }
         let store = SimulatedStore(self, process)
         process.store = store
+        let runLater: BackgroundRunner = { [self] work in
+            time.after(generator.draw(from: options.backgroundMilliseconds)) { edge.run(work) }
+        }
         do {
             let node = try LatchNode(
                 settings: settings(of: process), disk: store, recovered: state, loop: loop,
-                seed: seed, logger: logger,
-                runInBackground: { [self] work in
-                    time.after(generator.draw(from: options.backgroundMilliseconds)) {
-                        edge.run(work)
-                    }
-                },
+                seed: seed, logger: logger, runners: (runLater, runLater),
                 onHalt: { [self] reason in noteHalt(of: process, reason) },
                 links: { onEvent in
                     let links = SimulatedLinks(self, process, onEvent)

@@ -96,7 +96,7 @@ extension LatchNode {
     ) throws -> LatchNode {
         try LatchNode(
             settings: settings, disk: disk, recovered: recovered, loop: loop, seed: seed,
-            logger: logger, runInBackground: runInBackground, onHalt: onHalt
+            logger: logger, runners: (runInBackground, runInBackground), onHalt: onHalt
         ) {
             links.tell = $0
             return links
