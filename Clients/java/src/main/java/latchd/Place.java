@@ -227,8 +227,10 @@ final class Place {
                     lose("deadline", "no renewal was confirmed in time");
                 }
             }
-            if (loss != null) {
-                lost.set(false); // Starts the actions that have met a full heap.
+            // These actions have met a full heap. Their work still needs time to stop.
+            if (lost.owesActions()) {
+                releaseAt = Math.max(releaseAt, now + lease.ttl);
+                lost.set(false);
             }
             return loss;
         }
@@ -308,10 +310,6 @@ final class Place {
         }
         if (loss() == null) {
             return now < jeopardyAt() ? jeopardyAt() : endsAt();
-        }
-        // Work that cannot be told of its loss now still needs time to stop.
-        if (lost.owesActions()) {
-            releaseAt = Math.max(releaseAt, now + lease.ttl);
         }
         if (now < releaseAt) {
             return releaseAt;

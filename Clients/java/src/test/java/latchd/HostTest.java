@@ -290,8 +290,8 @@ class HostTest extends Fixture {
     }
 
     @Test
-    void anActionThatCannotStartAtTheLossStartsBeforeTheRelease() throws Exception {
-        Grant grant = client.acquire(name, LONG);
+    void anActionThatStartsLateGetsATtlBeforeTheRelease() throws Exception {
+        Grant grant = client.acquire(name, LONG.ttl(Duration.ofMinutes(10)));
         Semaphore told = new Semaphore(0);
         ThreadFactory usual = client.threads.tasks.getThreadFactory();
         grant.lost().onSet(told::release);
@@ -304,8 +304,11 @@ class HostTest extends Fixture {
             // Below this size, the pool uses no idle thread.
             client.threads.tasks.setCorePoolSize(1000);
             grant.place.lose("evicted", "the cluster has ended the grant");
-            grant.place.tick(Clock.now() + 2 * grant.place.lease.ttl);
+            long due = grant.place.lease.deadline() + grant.place.lease.ttl / 1000;
+            // At a full heap, the lease does not tick either.
+            pass(due - grant.place.lease.ttl);
             client.threads.tasks.setThreadFactory(usual);
+            grant.place.tick(due);
             assertFalse(grant.place.isReleased());
         }
         told.acquire();
