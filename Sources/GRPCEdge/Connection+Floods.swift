@@ -110,11 +110,11 @@ extension Connection {
     }
 
     /// Closes the connection after a large read, if its client has hung up. NIO would read all the
-    /// rest at once. So the calls of a flood that nobody awaits any more would hold renewals up.
+    /// rest at once, and after a failed write without a `channelReadComplete` in between. So the
+    /// calls of a flood that nobody awaits any more would hold renewals up.
     func dropAbandonedBacklog(of channel: any Channel) {
-        defer { readBytes = 0 }
         #if canImport(Glibc)
-        guard readBytes >= 2 << 10, !isClosing else { return }
+        guard !isClosing else { return }
         (channel as? any SocketOptionProvider)?.getTCPInfo().whenSuccess { [self] info in
             if Int(info.tcpi_state) != Int(TCP_ESTABLISHED) { close() }
         }

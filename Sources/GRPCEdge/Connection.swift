@@ -46,8 +46,6 @@ final class Connection: @unchecked Sendable {
     var liveness: Liveness
     var readerPace = ReaderPace()
     var allowances: Allowances
-    /// The bytes of HTTP/2 in the present read.
-    var readBytes: Int = 0
     var isDraining = false
     var isClosing = false
     var isReported = false
@@ -151,8 +149,8 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
         liveness.ponged()
         let buffer = unwrapInboundIn(data)
         if http2 != nil {
-            readBytes &+= buffer.readableBytes
             buffer.withUnsafeReadableBytes { receive($0) }
+            if buffer.readableBytes >= 2 << 10 { dropAbandonedBacklog(of: context.channel) }
         } else if let http1 {
             http1.willRead(buffer)
             context.fireChannelRead(data)
@@ -164,7 +162,6 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
     func channelReadComplete(context: ChannelHandlerContext) {
         isReading = false
         flushNow()
-        dropAbandonedBacklog(of: context.channel)
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {

@@ -42,8 +42,9 @@ extension GRPCEdgeTests {
 
         #if os(Linux)
         @Test(
-            "a client that has hung up gets a few calls served, but no flood", arguments: [5, 300])
-        func abandonedBacklog(calls: UInt32) async throws {
+            "a client that has hung up gets a few calls served, but no flood", arguments: [5, 300],
+            [false, true])
+        func abandonedBacklog(calls: UInt32, failsToWrite: Bool) async throws {
             try await withServer { test in
                 nonisolated(unsafe) var peer: RawPeer? = try RawPeer(port: test.port)
                 try peer?.catchUp()
@@ -51,9 +52,13 @@ extension GRPCEdgeTests {
                 for shard in test.server.shards.values {
                     // The loop of the connection reads nothing meanwhile.
                     try await shard.loop.submit {
-                        guard !shard.members.isEmpty else { return }
+                        guard let connection = shard.members.values.first else { return }
                         peer?.send(bytes)
                         peer = nil
+                        while failsToWrite, let session = connection.session {
+                            session.ping()
+                            connection.flushNow()
+                        }
                     }.get()
                 }
                 try eventually("the end of the connection") { try test.members() == 0 }
