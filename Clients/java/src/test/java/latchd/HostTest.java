@@ -290,7 +290,16 @@ class HostTest extends Fixture {
     }
 
     @Test
+    void anActionThatCannotStartAtTheLossStartsBeforeTheRelease() throws Exception {
+        loseWithoutThreads(false);
+    }
+
+    @Test
     void anActionThatStartsLateGetsATtlBeforeTheRelease() throws Exception {
+        loseWithoutThreads(true);
+    }
+
+    private void loseWithoutThreads(boolean startsAtTheTick) throws Exception {
         Grant grant = client.acquire(name, LONG.ttl(Duration.ofMinutes(10)));
         Semaphore told = new Semaphore(0);
         ThreadFactory usual = client.threads.tasks.getThreadFactory();
@@ -307,8 +316,11 @@ class HostTest extends Fixture {
             long due = grant.place.lease.deadline() + grant.place.lease.ttl / 1000;
             // At a full heap, the lease does not tick either.
             pass(due - grant.place.lease.ttl);
-            client.threads.tasks.setThreadFactory(usual);
+            if (startsAtTheTick) {
+                client.threads.tasks.setThreadFactory(usual);
+            }
             grant.place.tick(due);
+            client.threads.tasks.setThreadFactory(usual);
             assertFalse(grant.place.isReleased());
         }
         told.acquire();
