@@ -109,14 +109,15 @@ extension Connection {
         return inflation
     }
 
-    /// Closes the connection after a large read, if its client has hung up. NIO would read all the
-    /// rest at once, and after a failed write without a `channelReadComplete` in between. So the
-    /// calls of a flood that nobody awaits any more would hold renewals up.
-    func dropAbandonedBacklog(of channel: any Channel) {
+    /// Serves 4 KiB of a client that has hung up, and then closes the connection. NIO would read all
+    /// the rest at once, and after a failed write without a `channelReadComplete` in between. So
+    /// the calls of a flood that nobody awaits any more would hold renewals up.
+    func dropAbandonedBacklog(of channel: any Channel, after bytes: Int) {
         #if canImport(Glibc)
-        guard !isClosing else { return }
+        guard bytes >= Self.readBytes / 2, !isClosing else { return }
         (channel as? any SocketOptionProvider)?.getTCPInfo().whenSuccess { [self] info in
-            if Int(info.tcpi_state) != Int(TCP_ESTABLISHED) { close() }
+            if Int(info.tcpi_state) != Int(TCP_ESTABLISHED) { bytesAfterHangUp += bytes }
+            if bytesAfterHangUp >= 4 << 10 { close() }
         }
         #endif
     }

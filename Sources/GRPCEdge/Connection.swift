@@ -46,6 +46,7 @@ final class Connection: @unchecked Sendable {
     var liveness: Liveness
     var readerPace = ReaderPace()
     var allowances: Allowances
+    var bytesAfterHangUp: Int = 0
     var isDraining = false
     var isClosing = false
     var isReported = false
@@ -63,6 +64,9 @@ final class Connection: @unchecked Sendable {
     private var isFlushScheduled = false
     private var isReadHeldBack = false
 
+    /// The size limit of one read: about a dozen calls. So a renewal soon gets its turn, even among
+    /// hundreds of flooded connections.
+    static let readBytes: Int = 1 << 10
     /// The size limit of one write to the socket, in bytes.
     private static let writeBytes = 64 << 10
 
@@ -150,7 +154,7 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
         let buffer = unwrapInboundIn(data)
         if http2 != nil {
             buffer.withUnsafeReadableBytes { receive($0) }
-            if buffer.readableBytes >= 2 << 10 { dropAbandonedBacklog(of: context.channel) }
+            dropAbandonedBacklog(of: context.channel, after: buffer.readableBytes)
         } else if let http1 {
             http1.willRead(buffer)
             context.fireChannelRead(data)

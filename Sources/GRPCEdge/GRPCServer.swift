@@ -106,10 +106,9 @@ package final class GRPCServer: Sendable {
             // One read per turn of the loop: the server writes the answers of a burst before it
             // reads again, and an idle connection needs no extra read that returns nothing.
             .childChannelOption(.maxMessagesPerRead, value: 1)
-            // A small read holds some 50 calls. So a renewal soon gets its turn, even among
-            // hundreds of flooded connections.
             .childChannelOption(
-                .recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 4 << 10)
+                .recvAllocator,
+                value: FixedSizeRecvByteBufferAllocator(capacity: Connection.readBytes)
             )
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(.allowRemoteHalfClosure, value: true)
