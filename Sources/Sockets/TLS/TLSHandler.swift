@@ -166,12 +166,12 @@ extension TLSHandler {
             return
         }
         guard let session = makeSession(.listener, context) else { return }
-        goOn(session, bytes, context)
+        goOn(session, bytes, context, hasBegun: false)
     }
 
     /// Takes further bytes of a handshake.
     private func goOn(
-        _ session: TLSSession, _ bytes: ByteBuffer, _ context: ChannelHandlerContext
+        _ session: TLSSession, _ bytes: ByteBuffer, _ context: ChannelHandlerContext, hasBegun: Bool
     ) {
         guard !isElsewhere else { return waitingReads.append(bytes) }
         session.take(bytes)
@@ -179,7 +179,7 @@ extension TLSHandler {
             return finish(session.shakeHands(), of: session, context)
         }
         isElsewhere = true
-        let step = threads.run(session, of: context.channel, hasBegun: hasAnswered)
+        let step = threads.run(session, of: context.channel, hasBegun: hasBegun)
         step.assumeIsolated().whenSuccess { [self] step in
             isElsewhere = false
             guard case .shakingHands = phase else { return }
@@ -293,7 +293,7 @@ extension TLSHandler {
                 return fail(TLSFailure(reason), context)
             }
             hasHeard = true
-            goOn(session, bytes, context)
+            goOn(session, bytes, context, hasBegun: true)
         case .established(let session):
             session.take(bytes)
             read(session, context)
