@@ -114,6 +114,7 @@ extension Connection {
     /// the calls of a flood that nobody awaits any more would hold renewals up.
     func dropAbandonedBacklog(of channel: any Channel, after bytes: Int) {
         #if canImport(Glibc)
+        // A small read shows that no backlog waits.
         guard bytes >= Self.readBytes / 2, !isClosing else { return }
         (channel as? any SocketOptionProvider)?.getTCPInfo().whenSuccess { [self] info in
             if Int(info.tcpi_state) != Int(TCP_ESTABLISHED) { bytesAfterHangUp += bytes }
