@@ -109,9 +109,9 @@ extension Connection {
         return inflation
     }
 
-    /// Serves 4 KiB of a client that has hung up, and then closes the connection. NIO would read all
-    /// the rest at once, and after a failed write without a `channelReadComplete` in between. So
-    /// the calls of a flood that nobody awaits any more would hold renewals up.
+    /// Serves 4 KiB of a client that has hung up, and then closes the connection. NIO would read
+    /// all the rest at once, and after a failed write without a `channelReadComplete` in between.
+    /// So the calls of a flood that nobody awaits any more would hold renewals up.
     func dropAbandonedBacklog(of channel: any Channel, after bytes: Int) {
         #if canImport(Glibc)
         // A small read shows that no backlog waits.
