@@ -210,7 +210,10 @@ struct Truth {
             let newest = history.last, let latch = newest.view, !outcomes.contains(.changed(name)),
             latch.slotCount == 1, !latch.isShared, !jobs.contains(name)
         else { return }
-        let isCreation = history.dropLast().last?.view == nil && latch.state.holder == nil
+        // A drain changes the view, but nothing that a stream shows.
+        let before: LatchState? = history.dropLast().last?.view?.state
+        guard before != latch.state else { return }
+        let isCreation = before == nil && latch.state.holder == nil
         let isNews = !isCreation && newest.index > seenIndexes[key] ?? 0
         var expected = [Frame(responseID: 1, index: index, content: .open)]
         if isNews || latch.participantSessions.first == key.session {
