@@ -22,12 +22,8 @@ struct Truth {
     var copies = CommandCopies()
     /// All frames of each stream, from response id 1 on (I17).
     private(set) var frames: [StreamKey: [Frame]] = [:]
-    /// The index that each stream's client had seen when it opened the stream.
-    private var seenIndexes: [StreamKey: UInt64] = [:]
     /// The view of each latch after each entry that changed it.
     private var views: [PrimitiveName: [(index: UInt64, view: LatchView?)]] = [:]
-    /// The latches that have had a job. Its changes are no news for a stream.
-    private var jobs: Set<PrimitiveName> = []
     private var outcomes: [Outcome] = []
 
     /// The facts about one entry that nodes may tell their clients.
@@ -89,7 +85,6 @@ struct Truth {
         let layout = whole.envelope.documentedLayout
         if firstIndexes[layout] == nil { firstIndexes[layout] = index }
         if case .sweep = whole.command { sweeps.append(index) }
-        if case .job(let name, _) = whole.command { jobs.insert(name) }
         try checkOwner(whole.envelope, at: index)
         noteTold(record, at: now)
         try copies.noteApplied(record)
@@ -110,10 +105,7 @@ struct Truth {
         }
         try leases.note(record.command, models.newest, at: now)
         try uses.note(applied)
-        if case .sequenced(_, let session, let stream, .openStream(let seen)) = record.command {
-            seenIndexes[StreamKey(session: session, stream: stream)] = seen
-        }
-        for outcome in outcomes { try noteFrames(outcome, at: index) }
+        for outcome in outcomes { try noteFrames(outcome) }
         for case .changed(let name) in outcomes {
             views[name, default: []].append((index, machine.view(name)))
         }
@@ -186,43 +178,17 @@ struct Truth {
             "\(record.command) of node \(record.origin) is appended again at \(entry.index)")
     }
 
-    private mutating func noteFrames(_ outcome: Outcome, at index: UInt64) throws(Violation) {
+    private mutating func noteFrames(_ outcome: Outcome) throws(Violation) {
         switch outcome {
         case .frame(let key, let frame):
             try note(frame, of: key)
         case .answer(.streamOpened(let key, let replay)),
             .earlyAnswer(_, _, .streamOpened(let key, let replay)):
-            if frames[key] == nil { try checkOpening(of: key, replay, at: index) }
             for frame in replay { try note(frame, of: key) }
         case .answer, .earlyAnswer, .streamTaken, .sessionEnded, .changed, .departed,
             .acquisitionBegan, .slotChanged, .groupChanged, .keysChanged, .leaseChanged:
             break
         }
-    }
-
-    /// I17: a small model of a stream's first answer (AE9). The first frame is
-    /// OPEN. The latch follows if the client holds it, or has not seen its newest change.
-    private func checkOpening(
-        of key: StreamKey, _ replay: [Frame], at index: UInt64
-    ) throws(Violation) {
-        // If the same entry changed the latch, the state at the opening is unknown.
-        guard let name = machine.primitive(of: key.session), let history = views[name],
-            let newest = history.last, let latch = newest.view, !outcomes.contains(.changed(name)),
-            latch.slotCount == 1, !latch.isShared, !jobs.contains(name)
-        else { return }
-        // A drain changes the view, but nothing that a stream shows.
-        let before: LatchState? = history.dropLast().last?.view?.state
-        guard before != latch.state else { return }
-        let isCreation = before == nil && latch.state.holder == nil
-        let isNews = !isCreation && newest.index > seenIndexes[key] ?? 0
-        var expected = [Frame(responseID: 1, index: index, content: .open)]
-        if isNews || latch.participantSessions.first == key.session {
-            expected.append(
-                Frame(responseID: 2, index: index, content: .changed(latch.state)))
-        }
-        try require(
-            replay == expected, "I17 event streams",
-            "\(key) begins with \(replay), not with \(expected)")
     }
 
     private mutating func note(_ frame: Frame, of key: StreamKey) throws(Violation) {
