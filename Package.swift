@@ -14,6 +14,7 @@ func product(_ name: String, _ package: String, trait: String? = nil) -> Target.
 }
 
 let nioCore = product("NIOCore", "swift-nio")
+let nioLocks = product("NIOConcurrencyHelpers", "swift-nio")
 let nioPosix = product("NIOPosix", "swift-nio")
 let nioHTTP1 = product("NIOHTTP1", "swift-nio")
 let nioHTTP2 = product("NIOHTTP2", "swift-nio-http2")
@@ -115,7 +116,7 @@ let package = Package(
             name: "LatchNode",
             dependencies: [
                 "LatchMeters", "LatchCoding", "RaftCore", "LatchMachine", "RaftStorage",
-                "PeerTransport", "Sockets", nioCore, nioPosix, logging, deque, heap,
+                "PeerTransport", "Sockets", nioCore, nioLocks, nioPosix, logging, deque, heap,
             ],
             swiftSettings: strict),
         .target(

@@ -50,7 +50,10 @@ enum TargetRules {
                 "PeerTransport",
                 "Sockets",
             ],
-            products: ["NIOCore", "NIOPosix", "Logging", "DequeModule", "HeapModule"]),
+            products: [
+                "NIOCore", "NIOConcurrencyHelpers", "NIOPosix", "Logging", "DequeModule",
+                "HeapModule",
+            ]),
         TargetRule(name: "LatchAPI", targets: [], products: ["SwiftProtobuf"]),
         TargetRule(name: "AtomixAPI", targets: [], products: ["SwiftProtobuf"]),
         TargetRule(

@@ -1,9 +1,9 @@
 import DequeModule
+import NIOConcurrencyHelpers
 import NIOCore
 import RaftCore
 import RaftStorage
 package import Sockets
-import Synchronization
 
 /// One request with its caller.
 package struct Submission: Sendable {
@@ -50,20 +50,22 @@ final class Inbox: Sendable {
         var isClosed = false
     }
 
-    private let state: Mutex<State>
+    /// On Linux, a `Mutex` passes straight to its waiter, even if that has no processor. On a busy
+    /// machine, the node and the clients' loop would then wait for each other at each call.
+    private let state: NIOLockedValueBox<State>
 
     let room: RequestRoom
 
     init(capacity: Int, thresholds: Thresholds = Thresholds()) {
         room = RequestRoom(thresholds)
-        state = Mutex(State(capacity: capacity))
+        state = NIOLockedValueBox(State(capacity: capacity))
     }
 
     /// Whether input waits for a turn that is on its way.
-    var isAwake: Bool { state.withLock { $0.isAwake } }
+    var isAwake: Bool { state.withLockedValue { $0.isAwake } }
 
     func resize(to capacity: Int) {
-        state.withLock { $0.capacity = capacity }
+        state.withLockedValue { $0.capacity = capacity }
     }
 
     enum Admission: Equatable {
@@ -76,7 +78,7 @@ final class Inbox: Sendable {
     }
 
     func offer(_ submission: Submission) -> Admission {
-        state.withLock { state in
+        state.withLockedValue { state in
             if state.isClosed { return .closed }
             if submission.request.isRenewal {
                 guard state.renewals.count < state.capacity else {
@@ -97,7 +99,7 @@ final class Inbox: Sendable {
 
     /// Adds a completion. Returns whether the caller must wake the node.
     func complete(_ change: (inout Contents) -> Void) -> Bool {
-        state.withLock { state in
+        state.withLockedValue { state in
             change(&state.contents)
             return state.wake() == .wake
         }
@@ -105,7 +107,7 @@ final class Inbox: Sendable {
 
     /// Notes that a write is durable. Returns whether the caller must wake the node.
     func persisted(_ id: PersistID, at now: NIODeadline) -> Bool {
-        state.withLock { state in
+        state.withLockedValue { state in
             state.contents.persisted = (id, now)
             return state.awaitsDisk && state.wake() == .wake
         }
@@ -115,7 +117,7 @@ final class Inbox: Sendable {
     /// of a leader are durable long before the first follower answers, and that answer begins a
     /// turn anyway. Returns whether the node must wake itself, because the write ended just before.
     func awaitDisk(_ isAwaited: Bool) -> Bool {
-        state.withLock { state in
+        state.withLockedValue { state in
             state.awaitsDisk = isAwaited
             return isAwaited && state.contents.persisted != nil && state.wake() == .wake
         }
@@ -124,13 +126,13 @@ final class Inbox: Sendable {
     /// Stops keep-alives from waking the node until the next drain, which must come soon by itself.
     /// Thousands of wake-ups a second would cost more than all other work.
     func collectRenewals() {
-        state.withLock { $0.isCollecting = true }
+        state.withLockedValue { $0.isCollecting = true }
     }
 
     /// Takes everything, but at most `limit` keep-alives and as many other requests. If none
     /// remain, the next offer wakes the node again.
     func drain(limit: Int = .max) -> Contents {
-        state.withLock { state in
+        state.withLockedValue { state in
             state.isCollecting = false
             var contents = Contents()
             swap(&contents, &state.contents)
@@ -152,7 +154,7 @@ final class Inbox: Sendable {
     /// Takes back drained requests for which the turn had no time. The node must come back by
     /// itself.
     func putBack(_ rest: some BidirectionalCollection<Submission>) {
-        state.withLock { state in
+        state.withLockedValue { state in
             for submission in rest.reversed() {
                 if submission.request.isRenewal {
                     state.renewals.prepend(submission)
@@ -165,7 +167,7 @@ final class Inbox: Sendable {
     }
 
     func close() {
-        state.withLock { $0.isClosed = true }
+        state.withLockedValue { $0.isClosed = true }
     }
 }
 
