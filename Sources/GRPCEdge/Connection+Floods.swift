@@ -109,16 +109,14 @@ extension Connection {
         return inflation
     }
 
-    /// Serves 4 KiB of a client that has hung up, and then closes the connection. NIO would read
-    /// all the rest at once, and after a failed write without a `channelReadComplete` in between.
-    /// So the calls of a flood that nobody awaits any more would hold renewals up.
-    func dropAbandonedBacklog(of channel: any Channel, after bytes: Int) {
+    /// Closes the connection if its client has hung up. NIO would read all the rest at once, and
+    /// after a failed write without a `channelReadComplete` in between. So the calls of a flood
+    /// that nobody awaits any more would hold renewals up.
+    func dropAbandonedBacklog(of channel: any Channel) {
         #if canImport(Glibc)
-        // A small read shows that no backlog waits.
-        guard bytes >= Self.readBytes / 2, !isClosing else { return }
+        guard !isClosing else { return }
         (channel as? any SocketOptionProvider)?.getTCPInfo().whenSuccess { [self] info in
-            if Int(info.tcpi_state) != Int(TCP_ESTABLISHED) { bytesAfterHangUp += bytes }
-            if bytesAfterHangUp >= 4 << 10 { close() }
+            if Int(info.tcpi_state) != Int(TCP_ESTABLISHED) { close() }
         }
         #endif
     }

@@ -46,7 +46,6 @@ final class Connection: @unchecked Sendable {
     var liveness: Liveness
     var readerPace = ReaderPace()
     var allowances: Allowances
-    var bytesAfterHangUp: Int = 0
     var isDraining = false
     var isClosing = false
     var isReported = false
@@ -63,10 +62,9 @@ final class Connection: @unchecked Sendable {
     private var isFlushing = false
     private var isFlushScheduled = false
     private var isReadHeldBack = false
+    /// Above zero while the connection stands in the ``ReadQueue``.
+    var turnsToWait: Int = 0
 
-    /// The size limit of one read: about a dozen calls. So a renewal soon gets its turn, even among
-    /// hundreds of flooded connections.
-    static let readBytes: Int = 1 << 10
     /// The size limit of one write to the socket, in bytes.
     private static let writeBytes = 64 << 10
 
@@ -149,13 +147,19 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         isReading = true
+        let buffer = unwrapInboundIn(data)
+        let isBacklog: Bool = buffer.readableBytes > ReadQueue.firstBytes
+        // A hang-up brings a read out of turn. All clients of a flood can hang up at once.
+        if isBacklog, turnsToWait > 0, shard.readQueue.isLong {
+            dropAbandonedBacklog(of: context.channel)
+        }
         guard !isClosing else { return }
         liveness.ponged()
-        let buffer = unwrapInboundIn(data)
         if http2 != nil {
             buffer.withUnsafeReadableBytes { receive($0) }
-            dropAbandonedBacklog(of: context.channel, after: buffer.readableBytes)
+            if isBacklog { dropAbandonedBacklog(of: context.channel) }
         } else if let http1 {
+            shard.readQueue.note(buffer.readableBytes, of: self, withCall: false)
             http1.willRead(buffer)
             context.fireChannelRead(data)
         } else {
@@ -171,14 +175,19 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard context.channel.isWritable else { return }
         flushNow()
-        if isReadHeldBack { read(context: context) }
+        readOn()
     }
 
     /// Stops reading while the socket takes no bytes. Otherwise a client that sends but does not
     /// read could make the session grow without limit.
     func read(context: ChannelHandlerContext) {
-        isReadHeldBack = !context.channel.isWritable || http1?.wantsBytes == false
+        isReadHeldBack =
+            !context.channel.isWritable || http1?.wantsBytes == false || turnsToWait > 0
         if !isReadHeldBack { context.read() }
+    }
+
+    func readOn() {
+        if isReadHeldBack, let context { read(context: context) }
     }
 
     private func greet(_ buffer: ByteBuffer, _ context: ChannelHandlerContext) {
@@ -207,7 +216,9 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
 
     private func receive(_ bytes: UnsafeRawBufferPointer) {
         guard let session = http2 else { return }
+        let before: Int32 = headStreamID
         let failure = session.receive(bytes)
+        shard.readQueue.note(bytes.count, of: self, withCall: headStreamID != before)
         borrower?.keepBorrowed()
         if !newDeadlines.isEmpty {
             for call in newDeadlines { call.armDeadline() }
@@ -264,7 +275,7 @@ extension Connection {
             break
         } while true
         if session.isDone { closeAfterWrites() }
-        if isReadHeldBack { read(context: context) }
+        readOn()
     }
 
     /// Moves frames to the socket until the socket is full or no frames are left.

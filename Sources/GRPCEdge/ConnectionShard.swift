@@ -5,6 +5,7 @@ import Sockets
 final class ConnectionShard: @unchecked Sendable {
     let loop: any EventLoop
     let shared: EdgeShared
+    let readQueue: ReadQueue
     private(set) var members: [ObjectIdentifier: Connection] = [:]
     private var clock: RepeatedTask?
     private var emptied: EventLoopPromise<Void>?
@@ -14,6 +15,7 @@ final class ConnectionShard: @unchecked Sendable {
     init(loop: any EventLoop, shared: EdgeShared) {
         self.loop = loop
         self.shared = shared
+        readQueue = ReadQueue(on: loop)
         meters = Array(repeating: MethodMeter(), count: shared.methods.methods.count)
     }
 

@@ -106,10 +106,7 @@ package final class GRPCServer: Sendable {
             // One read per turn of the loop: the server writes the answers of a burst before it
             // reads again, and an idle connection needs no extra read that returns nothing.
             .childChannelOption(.maxMessagesPerRead, value: 1)
-            .childChannelOption(
-                .recvAllocator,
-                value: FixedSizeRecvByteBufferAllocator(capacity: Connection.readBytes)
-            )
+            .childChannelOption(.recvAllocator, value: ReadQueue.buffers)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(.allowRemoteHalfClosure, value: true)
             .childChannelInitializer { channel in

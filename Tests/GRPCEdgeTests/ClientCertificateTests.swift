@@ -121,34 +121,13 @@ extension GRPCEdgeTests {
                 }
                 do {
                     defer { for _ in 0..<System.coreCount { gate.signal() } }
-                    try eventually("all handshakes wait") { threads.counts.new == greetings.count }
+                    try eventually("all handshakes wait") { threads.newCount == greetings.count }
                     #expect(try caller.call("/t.T/Echo").grpcStatus == 16)
                 }
                 for greeting in greetings { try await greeting.futureResult.get() }
                 for dial in dials { try? await dial.get().close() }
             }
             try await group.shutdownGracefully()
-        }
-
-        @Test("a hello that takes two reads waits only once behind new handshakes")
-        func longHello() async throws {
-            try await withServer {
-                $0.credentials = node
-            } _: { test in
-                let threads = HandshakeThreads.forClients
-                let gates = [DispatchSemaphore(value: 0), DispatchSemaphore(value: 0)]
-                let cores = 0..<System.coreCount
-                defer { for gate in gates { for _ in cores { gate.signal() } } }
-                for _ in cores { threads.threads.submit { _ in gates[0].wait() } }
-                // The record announces 1,536 bytes, as with a post-quantum key share.
-                let peer = try RawPeer(port: test.port, greets: false)
-                peer.send([22, 3, 1, 6, 0] + [UInt8](repeating: 0, count: 1_536))
-                try eventually("the first read waits") { threads.counts == (1, 0) }
-                for _ in cores { threads.threads.submit { _ in gates[1].wait() } }
-                for _ in cores { gates[0].signal() }
-                try eventually("the second read comes first") { threads.counts == (0, 1) }
-                withExtendedLifetime(peer) {}
-            }
         }
     }
 }

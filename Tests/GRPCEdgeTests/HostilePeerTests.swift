@@ -43,7 +43,7 @@ extension GRPCEdgeTests {
         #if os(Linux)
         @Test(
             "a client that has hung up gets a few calls served, but no flood",
-            arguments: [30, 300],
+            arguments: [5, 30, 300],
             [false, true])
         func abandonedBacklog(calls: UInt32, failsToWrite: Bool) async throws {
             try await withServer { test in
@@ -63,7 +63,7 @@ extension GRPCEdgeTests {
                     }.get()
                 }
                 try eventually("the end of the connection") { try test.members() == 0 }
-                #expect((30...100).contains(test.service.opened))
+                #expect((min(Int(calls), 30)...100).contains(test.service.opened))
             }
         }
         #endif

@@ -20,8 +20,8 @@ package final class HandshakeThreads: Sendable {
     let threads: NIOThreadPool
     private let waiting = Mutex(Waiting())
 
-    /// The numbers of handshakes that wait for their first step, and for a further one.
-    var counts: (new: Int, begun: Int) { waiting.withLock { ($0.new.count, $0.begun.count) } }
+    /// The number of handshakes that wait for their first step.
+    var newCount: Int { waiting.withLock { $0.new.count } }
 
     private init(_ count: Int) {
         threads = NIOThreadPool(numberOfThreads: count)
@@ -30,7 +30,7 @@ package final class HandshakeThreads: Sendable {
 
     /// Runs one step of a handshake.
     ///
-    /// - Parameter hasBegun: Whether the handshake has had a step. Its further steps come first.
+    /// - Parameter hasBegun: Whether the client has had an answer. Such a step comes first.
     ///   Otherwise all clients of a flood would wait until the last one has its first answer.
     func run(
         _ session: TLSSession, of channel: any Channel, hasBegun: Bool

@@ -166,12 +166,12 @@ extension TLSHandler {
             return
         }
         guard let session = makeSession(.listener, context) else { return }
-        goOn(session, bytes, context, hasBegun: false)
+        goOn(session, bytes, context)
     }
 
     /// Takes further bytes of a handshake.
     private func goOn(
-        _ session: TLSSession, _ bytes: ByteBuffer, _ context: ChannelHandlerContext, hasBegun: Bool
+        _ session: TLSSession, _ bytes: ByteBuffer, _ context: ChannelHandlerContext
     ) {
         guard !isElsewhere else { return waitingReads.append(bytes) }
         session.take(bytes)
@@ -179,7 +179,7 @@ extension TLSHandler {
             return finish(session.shakeHands(), of: session, context)
         }
         isElsewhere = true
-        let step = threads.run(session, of: context.channel, hasBegun: hasBegun)
+        let step = threads.run(session, of: context.channel, hasBegun: hasAnswered)
         step.assumeIsolated().whenSuccess { [self] step in
             isElsewhere = false
             guard case .shakingHands = phase else { return }
@@ -293,7 +293,7 @@ extension TLSHandler {
                 return fail(TLSFailure(reason), context)
             }
             hasHeard = true
-            goOn(session, bytes, context, hasBegun: true)
+            goOn(session, bytes, context)
         case .established(let session):
             session.take(bytes)
             read(session, context)

@@ -150,8 +150,8 @@ def listed(outcomes: dict[str, float]) -> str:
     return ", ".join(f"{figure(count)} {what}" for what, count in sorted(outcomes.items()))
 
 
-def too_many_calls(run: Run, cluster: Latchd, capacity: float) -> str:
-    rates = flood(run, cluster, rate=10 * capacity, connections=192, duration=f"{5 * run.seconds}s")
+def too_many_calls(run: Run, cluster: Latchd, capacity: float, connections: int) -> str:
+    rates = flood(run, cluster, rate=10 * capacity, connections=connections, duration=f"{5 * run.seconds}s")
     sent = rates.pop("sent")
     return f"a second: {figure(sent)} sent ({sent / capacity:.1f} ×), {listed(rates)}"
 
@@ -169,10 +169,12 @@ def too_many_leases(run: Run, cluster: Latchd, count: int) -> str:
 
 
 def overload(run: Run) -> None:
-    with run.latchd("acquire") as cluster:
-        capacity = flood(run, cluster, connections=24, duration=f"{run.seconds}s")["served"]
-        title = f"10 × the {figure(capacity)} tries a second that the cluster serves"
-        rows = [beside_holders(run, cluster, title, partial(too_many_calls, run, cluster, capacity))]
+    rows = []
+    for connections in (192, 3000):
+        with run.latchd("acquire") as cluster:
+            capacity = flood(run, cluster, connections=24, duration=f"{run.seconds}s")["served"]
+            title = f"10 × the {figure(capacity)} tries a second that the cluster serves, on {connections:,} connections"
+            rows.append(beside_holders(run, cluster, title, partial(too_many_calls, run, cluster, capacity, connections)))
     with run.latchd("acquire") as cluster:
         count = 6 * run.sessions
         title = f"{count:,} leases of {HOLDER_TTL}"
