@@ -62,9 +62,10 @@ extension LatchNode {
     /// Notices changes of role, term and leader after the effects were executed.
     func followLeadership(at now: Instant) {
         let (role, term, leader) = (raft.role, raft.currentTerm, raft.leader)
-        let gained = role == .leader && (leadership.role != .leader || leadership.term != term)
+        let isNewTerm: Bool = term != leadership.term
+        let gained = role == .leader && (leadership.role != .leader || isNewTerm)
         if gained { peers.introductions.hasNews = true }
-        if leader != leadership.leader || term != leadership.term {
+        if leader != leadership.leader || isNewTerm {
             recordLeadership(role, term, leader)
             requests.reads.restartUnconfirmed()
             peers.route.leaderChanged()
@@ -107,12 +108,11 @@ extension LatchNode {
             return nil
         }
         let term = raft.currentTerm
-        let expiry = ask { $0.nextExpiryMilliseconds }.flatMap {
-            duties.moment(ofExpiryAfter: $0, in: term)
-        }
-        let isSweepDue = ask { $0.needsSweep } && duties.maySweep(in: term)
+        let (next, needsSweep): (UInt64?, Bool) = ask { ($0.nextExpiryMilliseconds, $0.needsSweep) }
+        let expiry = next.flatMap { duties.moment(ofExpiryAfter: $0, in: term) }
+        let isSweepDue = needsSweep && duties.maySweep(in: term)
         guard let moment = isSweepDue ? now : expiry else { return nil }
         // After a refusal the log is full, so there is no hurry.
-        return max(moment, peers.route.pausedUntil ?? now, now.advanced(byMilliseconds: 1))
+        return max(max(moment, peers.route.pausedUntil ?? now), now.advanced(byMilliseconds: 1))
     }
 }

@@ -158,7 +158,8 @@ extension LatchNode {
     /// Writes down the disks and addresses that members have announced. A new cluster also begins
     /// at the newest level here, before its first command.
     func writeIntroductions(at now: Instant) {
-        guard peers.introductions.hasNews, isReadyToServe else { return }
+        // A follower keeps its news, and its role is the cheaper question for each turn.
+        guard peers.introductions.hasNews, raft.role == .leader, isReadyToServe else { return }
         var next = peers.introductions.corrected(raft.configuration)
         if !acceptsCommands, raft.log.snapshotIndex == .zero {
             let known = next.members.compactMap { knownLevel(of: $0.id) }
