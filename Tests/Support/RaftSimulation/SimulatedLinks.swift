@@ -149,6 +149,9 @@ final class SimulatedLinks: PeerLinks {
             time = max(time, links[target].lastArrival)
             links[target].lastArrival = time
         }
+        if process.lag.link > 0 {
+            simulation.judgement.lagEnd = max(simulation.judgement.lagEnd, time)
+        }
         let epoch = links[target].epoch
         links[target].onTheirWay += 1
         simulation.time.at(time) { [self] in arrive(frame, at: target, epoch) }

@@ -5,6 +5,8 @@ import RaftCore
 /// The progress of the second phase (I20). The unit of most bounds is the longest election timeout.
 struct Judgement {
     var healedAt: UInt64 = 0
+    /// The arrival of the last frame from a slow link. Later frames wait behind it.
+    var lagEnd: UInt64 = 0
     /// The longest wait of a follower whose commit is overdue. I49 checks its length.
     var stallWait: UInt64 = 0
     /// The time at which a ready leader was first seen after the heal.
@@ -249,6 +251,9 @@ extension Simulation {
             options.settings.maximumWaitingReads >= present.count,
             options.settings.bytesKeptBehindSnapshot > 300
         else { return judgement.isDone = true }
+        if now < judgement.lagEnd {
+            return time.at(judgement.lagEnd) { [self] in examine(process) }
+        }
         func ask(_ request: SimulatedClient.Request, then next: @escaping () -> Void) {
             let askedAt = now
             submit(to: process, request, as: operatorCaller) { [self] result in
