@@ -206,6 +206,21 @@ struct SnapshotTests {
         #expect(server.lastIndex == 6 && server.raft.commitIndex == LogIndex(5))
     }
 
+    @Test(
+        "only an entry that a snapshot leaves uncommitted delays an election",
+        arguments: [1, 5, 6])
+    func endsOverdueCommit(waiting: Int) throws {
+        var server = try TestServer.follower(term: 2)
+        let entries = AppendEntries.entries(Array(repeating: 2, count: waiting), after: 0, term: 0)
+        server.receive(.appendEntries(entries), term: 2)
+        server.now = server.now.advanced(byMilliseconds: 60_000)
+        server.receive(Self.chunk(0..<100), term: 2)
+        server.receive(.appendEntries(.entries([2], after: 5, term: 2, commit: 5)), term: 2)
+        server.receive(.appendEntries(.heartbeat(after: 6, term: 2, commit: 5)), term: 2)
+        let wait = server.raft.deadline.milliseconds(since: server.now)
+        #expect((wait > RaftSettings().electionTimeoutMilliseconds.upperBound) == (waiting == 6))
+    }
+
     @Test("a log that conflicts with a snapshot is discarded whole (Figure 13, step 7; M23)")
     func discardsConflict() throws {
         var server = try TestServer.follower(term: 3, terms: [1, 1, 1, 1, 1, 1, 1])
