@@ -61,22 +61,18 @@ private final class Scene: @unchecked Sendable {
             }
         }
         let loop = MultiThreadedEventLoopGroup.singleton.next()
-        var settings = EdgeSettings()
-        settings.sweepsByTimer = false
-        let server = GRPCServer(methods: [method], settings: settings, group: loop) { _ in }
-        let port = try #require(try await server.start().port)
-        scene.peers = try (0..<busy + quiet).map { _ in (try RawPeer(port: port), 1) }
-        for (peer, _) in scene.peers { try peer.catchUp() }
-        try await loop.submit {
-            for number in 0..<all { scene.call(from: number % busy) }
-            for number in 0..<quiet { scene.call(from: busy + number) }
-            if hangsUp { scene.peers = [] }
-        }.get()
-        try eventually("the end of the flood") {
-            try hangsUp
-                ? server.openConnections == 0 : loop.submit { scene.busyCalls == all }.wait()
+        try await withServer(methods: [method], on: loop) { test in
+            scene.peers = try (0..<busy + quiet).map { _ in (try RawPeer(port: test.port), 1) }
+            for (peer, _) in scene.peers { try peer.catchUp() }
+            try await loop.submit {
+                for number in 0..<all { scene.call(from: number % busy) }
+                for number in 0..<quiet { scene.call(from: busy + number) }
+                if hangsUp { scene.peers = [] }
+            }.get()
+            try eventually("the end of the flood") {
+                try hangsUp ? test.members() == 0 : loop.submit { scene.busyCalls == all }.wait()
+            }
         }
-        await server.shutdown(drainTimeout: .zero)
         return scene
     }
 }

@@ -197,6 +197,7 @@ struct TestServer {
 
 /// Runs `body` with a server, and shuts the server down afterwards.
 func withServer(
+    methods: [Method]? = nil, on group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton,
     _ adjust: (inout EdgeSettings) -> Void = { _ in },
     _ body: (TestServer) async throws -> Void
 ) async throws {
@@ -205,7 +206,7 @@ func withServer(
     adjust(&settings)
     let service = TestService()
     let server = GRPCServer(
-        methods: service.methods, settings: settings, group: MultiThreadedEventLoopGroup.singleton,
+        methods: methods ?? service.methods, settings: settings, group: group,
         onEvent: { service.note($0) })
     let address = try await server.start()
     do {
