@@ -3,6 +3,7 @@ import collections
 import contextlib
 import functools
 import itertools
+import mmap
 import os
 import threading
 import time
@@ -27,6 +28,8 @@ ROUND = 10_000
 WAL, MOST_WAL_BYTES = "latchd.sqlite-wal", 16 << 20
 # The changes of keys that a node keeps for etcd's watches.
 KEY_EVENTS = 10_000
+# The kernel can drop the pages of a program's files, which would hide a leak of that size.
+OWN = "RssAnon"
 # A level series may rise by a twentieth, and by this much more.
 NOISE = {"memory MB": 4, "descriptors": 4, "threads": 4, "files": 0, "files MB": 2}
 NAMES = map("new-{}".format, itertools.count())
@@ -54,7 +57,7 @@ def is_reused(sizes: list[float]) -> bool:
 def usage(pid: int, folder: Path) -> dict[str, float]:
     sizes = {file: file.stat().st_size for file in folder.rglob("*")}
     assert sizes.pop(folder / WAL, 0) <= MOST_WAL_BYTES
-    return {"memory MB": megabytes(pid), "descriptors": len(os.listdir(f"/proc/{pid}/fd")),
+    return {"memory MB": megabytes(pid, OWN), "descriptors": len(os.listdir(f"/proc/{pid}/fd")),
             "threads": len(os.listdir(f"/proc/{pid}/task")), "files": len(sizes), "files MB": sum(sizes.values()) / 1e6}
 
 
@@ -245,7 +248,7 @@ def test_a_full_node_forgets_old_names_and_frees_their_memory(programs, stack):
     for first in range(0, 4 * most, step):
         use_once(nodes, range(first, first + step))
         assert nodes.total([1], "latchd_latches ") == min(first + step, most)
-        sizes += nodes.megabytes()
+        sizes += nodes.megabytes(OWN)
     full = sizes[most // step:]
     print("\nMB of the full node:", *map(round, thirds(full)))
     assert not nodes.queues("once-0")
@@ -268,7 +271,7 @@ def test_a_node_uses_the_memory_of_a_replaced_state_again(programs, stack):
             use_once(nodes, range(64), "long" * 250)
         nodes.thaw(late)
         await_index(nodes, late, "applied", goal)
-        sizes.append(megabytes(nodes.processes[late].pid))
+        sizes.append(megabytes(nodes.processes[late].pid, OWN))
     assert nodes.total([late], "latchd_snapshots_installed_total") >= len(sizes)
     assert is_reused(sizes)
 
@@ -280,7 +283,7 @@ def test_a_node_uses_the_memory_of_a_backup_again(programs, stack, tmp_path):
     sizes = []
     for number in range(9):
         nodes.run("latchctl", "backup", f"{tmp_path}/{number}.latch")
-        sizes += nodes.megabytes()
+        sizes += nodes.megabytes(OWN)
     assert is_reused(sizes)
 
 
@@ -288,3 +291,15 @@ def test_a_node_uses_the_memory_of_a_backup_again(programs, stack, tmp_path):
 def test_verdict(kind):
     assert not is_level(kind, [50 + n / 2 for n in range(90)])
     assert is_level(kind, [50 + min(n, 30) + n % 3 for n in range(89)] + [500])
+
+
+def test_only_the_own_pages_of_a_process_count(tmp_path):
+    def used() -> float:
+        return usage(os.getpid(), tmp_path)["memory MB"]
+
+    Path(tmp_path, "program").write_bytes(bytes(100_000_000))
+    before = used()
+    with open(tmp_path / "program", "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as pages:
+        assert pages.find(b"x") < 0 and used() < before + 50
+        copy = pages.read()
+        assert used() > before + 50, len(copy)
