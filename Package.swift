@@ -351,8 +351,8 @@ let package = Package(
             name: "EtcdServiceTests",
             dependencies: [
                 "Stage", "EtcdService", "GRPCEdge", "LatchNode", "LatchMachine", "PeerTransport",
-                "RaftCore", "RaftStorage", "Sockets", "FaultyDisk", "SeededRandom", nioCore,
-                protobuf, logging, product("NIOEmbedded", "swift-nio"),
+                "RaftCore", "RaftStorage", "Sockets", "FaultyDisk", "SeededRandom", "LatchCoding",
+                nioCore, protobuf, logging, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(

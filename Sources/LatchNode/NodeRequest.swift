@@ -11,7 +11,7 @@ package protocol ReplySink: AnyObject, Sendable {
     /// The latch that the caller wants to see right after its command; nil if it needs only the
     /// answer.
     var shownLatch: PrimitiveName? { get }
-    /// Gets the answer if the command is applied after this sink has heard that it timed out.
+    /// Gets the answer if the command is applied after this sink has heard of no outcome.
     var lateSink: (any ReplySink)? { get }
     /// The longest time for which its keep-alive may wait for others.
     var longestDelayMilliseconds: UInt64 { get }

@@ -1,5 +1,6 @@
 import EtcdService
 import Foundation
+import LatchCoding
 import LatchMachine
 import NIOEmbedded
 import PeerTransport
@@ -168,6 +169,26 @@ final class FollowerTests {
         let response: Etcd_RangeResponse = try stage.call("KV/Range", request)
         #expect(response.kvs.map { "\($0.version) \($0.value.text)" } == ["3 new"])
         #expect(waiter.end == nil)
+    }
+
+    @Test("a key that is written after a snapshot has failed its call is deleted")
+    func writeBehindSnapshot() throws {
+        let waiter = stage.lock(lease: 1)
+        let write = try takeForwarded()
+        var machine = stage.node.machine
+        last += 1
+        machine.skip(to: last)
+        let data = machine.encodeSnapshot()
+        let chunk = InstallSnapshot(
+            lastIncludedIndex: LogIndex(last), lastIncludedTerm: Term(1),
+            configuration: stage.node.configuration, totalBytes: UInt64(data.count),
+            checksum: CRC32C.checksum(data), offset: 0, chunk: data)
+        hear(.raft(Message(from: ServerID(2), term: Term(1), body: .installSnapshot(chunk))))
+        #expect(waiter.end == "14 etcdserver: request timed out")
+        commit(write)
+        #expect(stage.node.machine.keyCount == 1)
+        commit(try takeForwarded())
+        #expect(stage.node.machine.keyCount == 0)
     }
 
     @Test("a repetition that is cancelled during its write leaves the holder's key alone")

@@ -83,7 +83,7 @@ final class OpenRequests {
             delayed.removeFirst().submission.request.refuse(.noLeader)
         }
         for call in calls.removeExpired(at: now) {
-            lateAnswers.note(expired: call)
+            lateAnswers.note(failed: call)
             outbox.fail(call.waiter, call.state == .waiting ? .noLeader : .outcomeUnknown)
         }
         if !reads.isEmpty {
@@ -97,7 +97,10 @@ final class OpenRequests {
 
     /// Fails the calls that the entries of an installed snapshot would have answered.
     func failReplaced(into outbox: inout Outbox) {
-        for call in calls.removeInFlight() { outbox.fail(call.waiter, .outcomeUnknown) }
+        for call in calls.removeInFlight() {
+            lateAnswers.note(failed: call)
+            outbox.fail(call.waiter, .outcomeUnknown)
+        }
         for waiter in calls.early.removeAll() { outbox.fail(waiter, .outcomeUnknown) }
     }
 
