@@ -76,7 +76,7 @@ package struct Thresholds: Sendable {
     /// The number of watchers of each kind that get their news in one turn.
     package var newsPerTurn: Int = 1_024
     /// The views for observers that may be on their way to the clients' loop, and likewise the rows
-    /// of lists.
+    /// of lists and the answers of a flood.
     package var deliveriesUnderWay: Int = 2_048
     /// The largest number of command bytes in one frame to the leader, well under a frame's limit.
     package var bytesPerFrame: Int = 512 << 10

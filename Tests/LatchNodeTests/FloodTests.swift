@@ -206,6 +206,33 @@ struct FloodTests {
         #expect(refused.map(\.numbers) == [[7], [20_000, 20_001]])
     }
 
+    @Test(
+        "only a flood waits while the clients' loop is behind, and renewals pass it",
+        arguments: [4, 100])
+    func slowClients(window: Int) throws {
+        let stage = try NodeStage.atNewestLevel {
+            ($0.thresholds.callsInFlight, $0.thresholds.deliveriesUnderWay) = (window, 8)
+        }
+        let (lease, clients) = (stage.grantLease(), EmbeddedEventLoop())
+        let sinks = (0..<40).map { _ in ResultSink(loop: clients) }
+        for part in [sinks[..<39], sinks[39...]] {
+            for sink in part { stage.node.submit(.command(.delete([]), sink)) }
+            stage.loop.advanceTime(by: .milliseconds(100))
+        }
+        #expect(!stage.node.inbox.isAwake, "a node that waits must not poll")
+        guard case .lease? = stage.call({ .renew(Renewal(lease: lease), $0) }) else {
+            Issue.record("the renewal waits")
+            return
+        }
+        clients.run()
+        #expect(sinks.count { !$0.isWaiting } == (window == 4 ? 8 : 40))
+        stage.wait {
+            clients.run()
+            return !sinks.contains(where: \.isWaiting)
+        }
+        #expect(sinks.allSatisfy { !$0.isWaiting && $0.failure == nil })
+    }
+
     /// The state between two turns of the node.
     private final class Between: @unchecked Sendable {
         var lengths: [UInt64] = []

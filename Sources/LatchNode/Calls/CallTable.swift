@@ -112,6 +112,8 @@ struct CallTable {
     var unfinished = UnfinishedCalls()
     /// The keep-alives that wait for others.
     var renewals: RenewalBuffer
+    /// Whether only urgent calls follow, because the clients' loop is behind with the answers.
+    var isHeldBack: Bool = false
     private let window: Int
     private let windowBytes: Int
     private let stalePlaces: Int
@@ -141,11 +143,12 @@ struct CallTable {
     }
     /// Whether a call can be sent now.
     var hasWaiting: Bool { !urgent.isEmpty || !waiting.isEmpty && !isWindowFull }
-    var isWindowFull: Bool { inFlight >= window || bytesInFlight >= windowBytes }
+    var isWindowFull: Bool { inFlight >= window || bytesInFlight >= windowBytes || isHeldBack }
 
     /// The deadline of the oldest call that waits for others in flight; nil if there is none.
     func deadlineOfOldestBlocked() -> Instant? {
-        guard inFlight >= window / 2 || bytesInFlight > windowBytes / 2 else { return nil }
+        guard inFlight >= window / 2 || bytesInFlight > windowBytes / 2 || isHeldBack
+        else { return nil }
         return waiting.first.flatMap { calls[$0]?.deadline }
     }
 

@@ -24,6 +24,7 @@ final class OpenRequests {
     /// The next moment to set that time, and to look for renewals to give up.
     var nextLook: Instant = Instant(milliseconds: 0)
     let listBacklog: Backlog
+    let answerBacklog: Backlog
 
     init(_ settings: NodeSettings, numbers: inout SeededGenerator) {
         calls = CallTable(
@@ -33,6 +34,7 @@ final class OpenRequests {
             firstNumber: numbers.next(),
             patienceMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound)
         listBacklog = Backlog(room: settings.thresholds.deliveriesUnderWay)
+        answerBacklog = Backlog(room: settings.thresholds.deliveriesUnderWay)
     }
 
     var isEmpty: Bool {

@@ -129,23 +129,25 @@ final class Inbox: Sendable {
         state.withLockedValue { $0.isCollecting = true }
     }
 
-    /// Takes everything, but at most `limit` keep-alives and as many other requests. If none
-    /// remain, the next offer wakes the node again.
-    func drain(limit: Int = .max) -> Contents {
+    /// Takes everything, but at most `limit` keep-alives and `others` other requests. If none
+    /// remain, the next offer wakes the node again. A node that takes no others must come back
+    /// for them by itself.
+    func drain(limit: Int = .max, others: Int = .max) -> Contents {
         state.withLockedValue { state in
             state.isCollecting = false
             var contents = Contents()
             swap(&contents, &state.contents)
-            if contents.requests.count > limit {
+            if contents.requests.count > others {
                 swap(&state.contents.requests, &contents.requests)
-                contents.requests = Deque(state.contents.requests.prefix(limit))
-                state.contents.requests.removeFirst(limit)
+                contents.requests = Deque(state.contents.requests.prefix(others))
+                state.contents.requests.removeFirst(others)
             }
             if !state.renewals.isEmpty {
                 contents.requests.prepend(contentsOf: state.renewals.prefix(limit))
                 state.renewals.removeFirst(min(limit, state.renewals.count))
             }
-            contents.isPartial = !state.contents.requests.isEmpty || !state.renewals.isEmpty
+            contents.isPartial =
+                others > 0 && !state.contents.requests.isEmpty || !state.renewals.isEmpty
             state.isAwake = contents.isPartial
             return contents
         }

@@ -35,7 +35,7 @@ extension LatchNode {
         let wasFull = requests.calls.isWindowFull
         guard applyCommitted() else { return }
         lap(.entries)
-        if wasFull, requests.calls.hasWaiting { schedule.leaveWork() }
+        if wasFull { paceFlood() }
         if hasAppliedInTerm { committed.freshness.settle(lastApplied: lastApplied) }
         followRules()
         if requests.delayed.count > 0, isCurrent(at: now) { queueTurn() }

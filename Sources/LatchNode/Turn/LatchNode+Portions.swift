@@ -65,6 +65,16 @@ extension LatchNode {
         }
     }
 
+    /// Follows a turn that began with a full window. The waiting calls go on, unless the clients'
+    /// loop is behind with the answers.
+    func paceFlood() {
+        if let (loop, count) = outbox.busiest, count > 0 {
+            charge(count, to: requests.answerBacklog, on: loop)
+        }
+        if !requests.answerBacklog.hasRoom { requests.calls.isHeldBack = true }
+        if requests.calls.hasWaiting { schedule.leaveWork() }
+    }
+
     /// Frees a large value on another thread. The last owner frees it, so that thread begins only
     /// after this turn has dropped its references.
     func discard(_ value: any Sendable) {

@@ -31,6 +31,11 @@ struct Outbox {
     /// One bundle for each event loop. There are only a few, so a linear search is the fastest.
     private var bundles: [Bundle] = []
 
+    /// The loop that gets the most deliveries, and their number.
+    var busiest: (loop: any EventLoop, count: Int)? {
+        bundles.map { ($0.loop, $0.deliveries.count) }.max { $0.1 < $1.1 }
+    }
+
     mutating func complete(_ sink: any ReplySink, with result: NodeResult) {
         append(.complete(sink, result), on: sink.loop)
     }

@@ -331,6 +331,9 @@ package struct SwarmOptions: Sendable {
             self[keyPath: limit] = Int(generator.draw(from: range))
         }
         if hasSmallRoom { thresholds.smallRequestBytes = 0 }
+        if hasSmallTurns, maximumPendingCalls < 100 {
+            thresholds.deliveriesUnderWay = Thresholds().deliveriesUnderWay
+        }
     }
 
     /// Lets another thread do the transactions and the reads of keys in some seeds.
@@ -354,9 +357,6 @@ package struct SwarmOptions: Sendable {
     var stuckMilliseconds: UInt64 {
         max(thresholds.stuckMilliseconds, settings.electionTimeoutMilliseconds.upperBound)
     }
-
-    /// Whether calls may wait in the inbox for several turns.
-    var hasSmallTurns: Bool { thresholds.callsPerTurn < 100 }
 
     /// Whether the servers tell each other their disks, as real ones do. A cluster whose servers do
     /// not stays at level 1.
