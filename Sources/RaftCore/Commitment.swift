@@ -106,7 +106,6 @@ extension Raft {
         }
         effects.apply.append(contentsOf: entries)
         commitIndex = index
-        pace.committed(index, at: now)
         // D24: the same entries have arrived through the log, so the incomplete snapshot is
         // useless.
         if let incoming = incomingSnapshot, incoming.lastIncludedIndex <= index {

@@ -362,7 +362,6 @@ extension Raft {
         }
         replaceSnapshot(with: snapshot, into: &effects)
         commitIndex = index
-        pace.committed(index, at: now)
         // The restored state already includes the entries that this batch was going to apply.
         effects.apply.removeAll()
         effects.restore = snapshot

@@ -23,7 +23,9 @@ package struct Raft: Sendable {
     ///
     /// The host gets entries as soon as they are committed. It applies them at its own pace, so it
     /// keeps `lastApplied`.
-    package internal(set) var commitIndex: LogIndex
+    package internal(set) var commitIndex: LogIndex {
+        didSet { pace.committed(commitIndex, at: now) }
+    }
     package internal(set) var role = Role.follower
     /// The leader of `currentTerm`, if known.
     package internal(set) var leader: ServerID?
