@@ -84,10 +84,7 @@ final class OpenRequests {
         while !delayed.isEmpty, delayed[0].deadline <= now {
             delayed.removeFirst().submission.request.refuse(.noLeader)
         }
-        for call in calls.removeExpired(at: now) {
-            lateAnswers.note(failed: call)
-            outbox.fail(call.waiter, call.state == .waiting ? .noLeader : .outcomeUnknown)
-        }
+        for call in calls.removeExpired(at: now) { giveUp(call, into: &outbox) }
         if !reads.isEmpty {
             for (read, wasParked) in reads.removeExpired(at: now) {
                 outbox.complete(read.sink, with: .failed(wasParked ? .gap : .noLeader))
@@ -99,11 +96,13 @@ final class OpenRequests {
 
     /// Fails the calls that the entries of an installed snapshot would have answered.
     func failReplaced(into outbox: inout Outbox) {
-        for call in calls.removeInFlight() {
-            lateAnswers.note(failed: call)
-            outbox.fail(call.waiter, .outcomeUnknown)
-        }
+        for call in calls.removeInFlight() { giveUp(call, into: &outbox) }
         for waiter in calls.early.removeAll() { outbox.fail(waiter, .outcomeUnknown) }
+    }
+
+    private func giveUp(_ call: PendingCall, into outbox: inout Outbox) {
+        lateAnswers.note(failed: call)
+        outbox.fail(call.waiter, call.state == .waiting ? .noLeader : .outcomeUnknown)
     }
 
     /// Fails all requests, because the node stops.
