@@ -194,9 +194,7 @@ package final class LatchNode: @unchecked Sendable {
     func turn() {
         guard life.isRunning else { return }
         slowTurns.beginTurn(at: loop.now)
-        if requests.calls.isHeldBack { requests.calls.isHeldBack = !requests.answerBacklog.hasRoom }
-        let limit: Int = callsPerTurn
-        let contents = inbox.drain(limit: limit, others: requests.calls.isHeldBack ? 0 : limit)
+        let contents = takeInput()
         if contents.isPartial { schedule.leaveWork() }
         // The clock is read after the input is taken. So a keep-alive counts from its arrival or
         // later. If it counted from a moment before it was sent, its session would end before its

@@ -65,6 +65,15 @@ extension LatchNode {
         }
     }
 
+    /// Takes a turn's input. While a flood is held back, renewals are the only calls in it.
+    @inline(__always)
+    func takeInput() -> Inbox.Contents {
+        // The flag spares an ordinary turn the lock of the backlog.
+        if requests.calls.isHeldBack { requests.calls.isHeldBack = !requests.answerBacklog.hasRoom }
+        let limit: Int = callsPerTurn
+        return inbox.drain(limit: limit, others: requests.calls.isHeldBack ? 0 : limit)
+    }
+
     /// Follows a turn that began with a full window. The waiting calls go on, unless the clients'
     /// loop is behind with the answers.
     func paceFlood() {
