@@ -107,10 +107,3 @@ extension Simulation {
             "I44 refusals", "\(process.id) is up to date, and says that it is not ready")
     }
 }
-
-extension SwarmOptions {
-    /// Whether calls may wait in the inbox for several turns.
-    var hasSmallTurns: Bool {
-        thresholds.callsPerTurn < 100 || thresholds.deliveriesUnderWay < 100 && leastWindow < 100
-    }
-}
