@@ -215,7 +215,8 @@ let package = Package(
             name: "latchsim", dependencies: ["RaftSimulation"], path: "Tests/Tools/latchsim",
             swiftSettings: strict),
         .target(
-            name: "Stage", dependencies: ["LatchNode", "PeerTransport", "RaftCore", "RaftStorage"],
+            name: "Stage",
+            dependencies: ["LatchCoding", "LatchNode", "PeerTransport", "RaftCore", "RaftStorage"],
             path: "Tests/Support/Stage", swiftSettings: strict),
         .executableTarget(
             name: "latchcount",
@@ -351,8 +352,8 @@ let package = Package(
             name: "EtcdServiceTests",
             dependencies: [
                 "Stage", "EtcdService", "GRPCEdge", "LatchNode", "LatchMachine", "PeerTransport",
-                "RaftCore", "RaftStorage", "Sockets", "FaultyDisk", "SeededRandom", "LatchCoding",
-                nioCore, protobuf, logging, product("NIOEmbedded", "swift-nio"),
+                "RaftCore", "RaftStorage", "Sockets", "FaultyDisk", "SeededRandom", nioCore,
+                protobuf, logging, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(

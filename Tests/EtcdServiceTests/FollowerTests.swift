@@ -1,6 +1,5 @@
 import EtcdService
 import Foundation
-import LatchCoding
 import LatchMachine
 import NIOEmbedded
 import PeerTransport
@@ -178,12 +177,8 @@ final class FollowerTests {
         var machine = stage.node.machine
         last += 1
         machine.skip(to: last)
-        let data = machine.encodeSnapshot()
-        let chunk = InstallSnapshot(
-            lastIncludedIndex: LogIndex(last), lastIncludedTerm: Term(1),
-            configuration: stage.node.configuration, totalBytes: UInt64(data.count),
-            checksum: CRC32C.checksum(data), offset: 0, chunk: data)
-        hear(.raft(Message(from: ServerID(2), term: Term(1), body: .installSnapshot(chunk))))
+        let end = LogPosition(index: LogIndex(last), term: Term(1))
+        hear(.snapshot(machine.encodeSnapshot(), at: end, of: stage.node.configuration))
         #expect(waiter.end == "14 etcdserver: request timed out")
         commit(write)
         #expect(stage.node.machine.keyCount == 1)

@@ -1,4 +1,3 @@
-import LatchCoding
 import LatchMachine
 import Logging
 import NIOCore
@@ -121,12 +120,8 @@ struct NodeStage {
         hear(.raft(Message(from: ServerID(2), term: Term(term), body: .appendEntries(append))))
     }
 
-    /// Delivers a whole snapshot of server 2, which leads the snapshot's term.
     func hearSnapshot(_ data: [UInt8], at last: LogPosition) {
-        let chunk = InstallSnapshot(
-            lastIncludedIndex: last.index, lastIncludedTerm: last.term, configuration: .three,
-            totalBytes: UInt64(data.count), checksum: CRC32C.checksum(data), offset: 0, chunk: data)
-        hear(.raft(Message(from: ServerID(2), term: last.term, body: .installSnapshot(chunk))))
+        hear(.snapshot(data, at: last, of: .three))
     }
 
     /// Answers every read of the node as server 2, with this commit index.

@@ -1,3 +1,4 @@
+import LatchCoding
 package import LatchNode
 package import Logging
 package import NIOCore
@@ -101,6 +102,18 @@ extension LatchNode {
             links.tell = $0
             return links
         }
+    }
+}
+
+extension PeerFrame {
+    /// A whole snapshot of server 2, which leads the snapshot's term.
+    package static func snapshot(
+        _ data: [UInt8], at last: LogPosition, of members: ClusterConfiguration
+    ) -> PeerFrame {
+        let chunk = InstallSnapshot(
+            lastIncludedIndex: last.index, lastIncludedTerm: last.term, configuration: members,
+            totalBytes: UInt64(data.count), checksum: CRC32C.checksum(data), offset: 0, chunk: data)
+        return .raft(Message(from: ServerID(2), term: last.term, body: .installSnapshot(chunk)))
     }
 }
 
