@@ -224,6 +224,8 @@ struct FloodTests {
             Issue.record("the renewal waits")
             return
         }
+        // The second try of a keep-alive of etcd's API, whose id may name a newer lease.
+        #expect(stage.call { .command(.keyed(.renew(KeyLeaseID(1))), $0) } != nil)
         clients.run()
         #expect(sinks.count { !$0.isWaiting } == (window == 4 ? 8 : 40))
         stage.wait {

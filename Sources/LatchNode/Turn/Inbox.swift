@@ -1,4 +1,5 @@
 import DequeModule
+import LatchMachine
 import NIOConcurrencyHelpers
 import NIOCore
 import RaftCore
@@ -185,6 +186,7 @@ extension NodeRequest {
     var isRenewal: Bool {
         if case .keyed(.renew) = self { return true }
         if case .renew = self { return true }
+        if case .command(.keyed(.renew), _, _) = self { return true }
         return false
     }
 
