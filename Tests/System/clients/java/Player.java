@@ -32,7 +32,7 @@ final class Player {
     private Player(LatchClient client, Json event) {
         lease = new Lease(client, event.number("ttl"));
         lease.open(reply(time(event, "sent"), event.number("valid")));
-        race = new Race(lease.ttl, time(event, "sent"));
+        race = lease.race;
     }
 
     private static double time(Json event, String key) {
@@ -69,6 +69,7 @@ final class Player {
             case "released" -> lease.forget(member.place);
             case "beat" -> {
                 beats.put(number, new Beat(time(event, "at"), lease.claims()));
+                race.aim(lease.lead());
                 race.sent(number, time(event, "at"));
             }
             case "renewed" -> {

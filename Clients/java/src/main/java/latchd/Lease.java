@@ -30,7 +30,7 @@ final class Lease {
     volatile long changes;
     private volatile LatchException end;
     /** Belongs to the thread that renews. It is null until the lease is granted. */
-    private Race race;
+    Race race;
     private boolean closing;
     private long nextRequest = 1;
     private long usedAt = Clock.now();
@@ -170,9 +170,8 @@ final class Lease {
 
     private void keepAlive() throws InterruptedException {
         while (!isOver()) {
-            // A new grant may have an older promise than the lease. A short promise must not cause a flood.
-            double lead = Math.min(deadline - earliestDeadline(), race.period() * 7 / 8);
-            long pause = (long) (race.due() - lead) - Clock.now();
+            // A short promise must not cause a flood.
+            long pause = (long) (race.due() - Math.min(lead(), race.period() * 7 / 8)) - Clock.now();
             if (pause <= 0 || renewNow.tryAcquire(Math.min(pause, step()), TimeUnit.MILLISECONDS)) {
                 renewNow.drainPermits();
                 renew();
@@ -195,7 +194,12 @@ final class Lease {
     }
 
     private synchronized long earliestDeadline() {
-        return claims().stream().mapToLong(Place::deadline).reduce(deadline, Math::min);
+        return claims().stream().filter(Place::hasBegun).mapToLong(Place::deadline).reduce(deadline, Math::min);
+    }
+
+    /** A grant that the last renewal did not name has an older promise than the lease. */
+    synchronized long lead() {
+        return deadline - earliestDeadline();
     }
 
     private void renew() throws InterruptedException {
@@ -204,7 +208,9 @@ final class Lease {
             for (int first = 0; first == 0 || first < all.size(); first += MOST_CLAIMS) {
                 List<Place> named = all.subList(first, Math.min(all.size(), first + MOST_CLAIMS));
                 Route.Call call = call("Renew", new Json().put("grants", named.stream().map(Place::claim).toList()));
-                new Renewal(call, earliestDeadline()).renew(named);
+                long due = earliestDeadline();
+                race.aim(deadline - due);
+                new Renewal(call, due).renew(named);
             }
         } catch (LatchException failure) {
             note(failure);

@@ -20,6 +20,7 @@ final class Race {
     private double last;
     private double confirmed;
     private double roundTrip;
+    private double lead;
 
     Race(double ttl, double sentAt) {
         this.ttl = ttl;
@@ -42,12 +43,19 @@ final class Race {
             return last + (open.isEmpty() ? 0 : late);
         }
         double left = confirmed + ttl * 19 / 20 - last;
+        // The other grants keep half of the credit.
+        left -= left > lead && credit > MOST_CREDIT / 2 ? lead : 0;
         double gap = credit > 0 && left > 0 ? between(ttl / 100, left / 5, longest) : longest;
         return last + (open.isEmpty() ? Math.min(gap, late) : gap);
     }
 
     private static double between(double least, double value, double most) {
         return Math.min(Math.max(least, value), most);
+    }
+
+    /** Sets the time by which the first grant ends before the lease. */
+    void aim(double milliseconds) {
+        lead = milliseconds;
     }
 
     void sent(int number, double now) {
