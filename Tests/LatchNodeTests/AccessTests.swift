@@ -231,6 +231,15 @@ struct AccessTests {
         #expect(sent == [.by("billing", open)])
     }
 
+    @Test("no try of a keep-alive of etcd's API waits for the rules")
+    func keepAlives() throws {
+        let stage = try restarted()
+        stage.node.submit(.keyed(.renew(1, ResultSink(loop: stage.loop))), from: payments)
+        stage.node.submit(.command(.keyed(.renew(1)), ResultSink(loop: stage.loop)), from: payments)
+        stage.loop.advanceTime(by: .milliseconds(100))
+        #expect(stage.node.requests.calls.count == 2)
+    }
+
     @Test("without a leader its callers learn in time that nothing was done")
     func leaderless() throws {
         let stage = try restarted()

@@ -13,7 +13,7 @@ extension Gate {
         // The state that these show is as old as the rules that judge them. A cancel lets go.
         case .status, .localView, .localCopy, .cancel: return false
         // A node that is busy must not end sessions.
-        case .renew: return false
+        case .renew, .command(.keyed(.renew), _, _): return false
         case .keyed(.watch): return true
         case .keyed(.renew), .keyed(.readLocally), .keyed(.progress): return false
         case .command, .join, .subscribe, .read, .observe, .changeMembers: return true
