@@ -209,7 +209,7 @@ class Runbooks(Reader):
         self.take(next(step for step in self.steps("Monitor with Prometheus") if "access allow" in step.command))
         self.run_job()
         self.await_version(RELEASED)
-        old_level = self.query('count_values("level", min(latchd_level))')[0]["level"]
+        old_level = self.query('count_values("level", min(latchd_known_level))')[0]["level"]
         with self.holder():
             *restarts, question = self.steps("Upgrade", 1)
             for step in restarts:
