@@ -44,6 +44,18 @@ struct FloodTests {
         #expect(stage.apply(join(session, 1_000)) != nil)
     }
 
+    @Test("a keep-alive of etcd's API for an unknown lease has the room of renewals, and no more")
+    func roomForKeepAlives() throws {
+        let stage = try NodeStage.atNewestLevel { $0.tuning.maximumPendingCalls = 10 }
+        stage.disk.isBusy = true
+        let sinks = (0..<30).map { _ in ResultSink(loop: stage.loop) }
+        for (number, sink) in sinks.enumerated() {
+            stage.node.submit(number < 15 ? .command(.delete([]), sink) : .keyed(.renew(1, sink)))
+            stage.loop.advanceTime(by: .milliseconds(1))
+        }
+        #expect(sinks.indices.filter { sinks[$0].isWaiting } == Array(0..<10) + Array(15..<25))
+    }
+
     /// Brings a new call during each turn.
     private final class Tide: TurnObserver {
         var sinks: [ResultSink] = []
@@ -225,7 +237,10 @@ struct FloodTests {
             return
         }
         // The second try of a keep-alive of etcd's API, whose id may name a newer lease.
-        #expect(stage.call { .command(.keyed(.renew(KeyLeaseID(1))), $0) } != nil)
+        guard case .answer? = stage.call({ .command(.keyed(.renew(1)), $0) }) else {
+            Issue.record("the keep-alive has no answer of the machine")
+            return
+        }
         clients.run()
         #expect(sinks.count { !$0.isWaiting } == (window == 4 ? 8 : 40))
         stage.wait {

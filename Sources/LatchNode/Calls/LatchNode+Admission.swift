@@ -18,6 +18,8 @@ extension LatchNode {
     {
         let waiting = requests.commandCount
         if waiting >= tuning.maximumPendingCalls {
+            // A keep-alive of etcd's API shares the room of the renewals.
+            if case .keyed(.renew) = command, hasRoomForRenewals { return nil }
             return .overloaded("this node has \(counted(waiting, "call", "calls")) waiting")
         }
         // Any failure is final for an Atomix client, so its calls wait instead (AC1).
