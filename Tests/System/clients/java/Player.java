@@ -69,7 +69,7 @@ final class Player {
             case "released" -> lease.forget(member.place);
             case "beat" -> {
                 beats.put(number, new Beat(time(event, "at"), lease.claims()));
-                race.aim(lease.lead());
+                lease.aim();
                 race.sent(number, time(event, "at"));
             }
             case "renewed" -> {

@@ -170,8 +170,9 @@ final class Lease {
 
     private void keepAlive() throws InterruptedException {
         while (!isOver()) {
-            // A short promise must not cause a flood.
-            long pause = (long) (race.due() - Math.min(lead(), race.period() * 7 / 8)) - Clock.now();
+            // A grant that the last renewal did not name has an older promise. A short one must not cause a flood.
+            double lead = Math.min(deadline - earliestDeadline(), race.period() * 7 / 8);
+            long pause = (long) (race.due() - lead) - Clock.now();
             if (pause <= 0 || renewNow.tryAcquire(Math.min(pause, step()), TimeUnit.MILLISECONDS)) {
                 renewNow.drainPermits();
                 renew();
@@ -197,9 +198,11 @@ final class Lease {
         return claims().stream().filter(Place::hasBegun).mapToLong(Place::deadline).reduce(deadline, Math::min);
     }
 
-    /** A grant that the last renewal did not name has an older promise than the lease. */
-    synchronized long lead() {
-        return deadline - earliestDeadline();
+    /** Aims the tries at the first grant to end, and returns its deadline. */
+    synchronized long aim() {
+        long due = earliestDeadline();
+        race.aim(deadline - due);
+        return due;
     }
 
     private void renew() throws InterruptedException {
@@ -208,9 +211,7 @@ final class Lease {
             for (int first = 0; first == 0 || first < all.size(); first += MOST_CLAIMS) {
                 List<Place> named = all.subList(first, Math.min(all.size(), first + MOST_CLAIMS));
                 Route.Call call = call("Renew", new Json().put("grants", named.stream().map(Place::claim).toList()));
-                long due = earliestDeadline();
-                race.aim(deadline - due);
-                new Renewal(call, due).renew(named);
+                new Renewal(call, aim()).renew(named);
             }
         } catch (LatchException failure) {
             note(failure);
