@@ -44,16 +44,20 @@ struct FloodTests {
         #expect(stage.apply(join(session, 1_000)) != nil)
     }
 
-    @Test("a keep-alive of etcd's API for an unknown lease has the room of renewals, and no more")
+    @Test("keep-alives of etcd's API for an unknown lease share the room of renewals with holders")
     func roomForKeepAlives() throws {
         let stage = try NodeStage.atNewestLevel { $0.tuning.maximumPendingCalls = 10 }
+        let (lease, holder) = (stage.grantLease(), ResultSink(loop: stage.loop))
         stage.disk.isBusy = true
         let sinks = (0..<30).map { _ in ResultSink(loop: stage.loop) }
         for (number, sink) in sinks.enumerated() {
             stage.node.submit(number < 15 ? .command(.delete([]), sink) : .keyed(.renew(1, sink)))
             stage.loop.advanceTime(by: .milliseconds(1))
         }
-        #expect(sinks.indices.filter { sinks[$0].isWaiting } == Array(0..<10) + Array(15..<25))
+        #expect(sinks.indices.filter { sinks[$0].isWaiting } == Array(0..<10) + Array(15..<20))
+        stage.node.submit(.renew(Renewal(lease: lease), holder))
+        stage.loop.advanceTime(by: .milliseconds(100))
+        #expect(holder.isWaiting)
     }
 
     /// Brings a new call during each turn.

@@ -18,8 +18,10 @@ extension LatchNode {
     {
         let waiting = requests.commandCount
         if waiting >= tuning.maximumPendingCalls {
-            // A keep-alive of etcd's API shares the room of the renewals.
-            if case .keyed(.renew) = command, hasRoomForRenewals { return nil }
+            // The lease of this keep-alive may be dead, so it gets half of the renewals' room.
+            if case .keyed(.renew) = command, waiting < tuning.maximumPendingCalls * 3 / 2 {
+                return nil
+            }
             return .overloaded("this node has \(counted(waiting, "call", "calls")) waiting")
         }
         // Any failure is final for an Atomix client, so its calls wait instead (AC1).
