@@ -114,8 +114,8 @@ final class Job: Sendable {
 
     private func elect() async throws {
         let election: Latch = try Latch(words[0], on: cluster, configuration: plan) {
-            (grant: Grant) in
-            guard let own = self.state.withLock({ $0.election }) else { return }
+            [weak self] (grant: Grant) in
+            guard let self, let own = self.state.withLock({ $0.election }) else { return }
             try await self.work(grant, following: own.states)
             if self.state.withLock({ $0.isFinished }) { throw Finished() }
         }
