@@ -362,6 +362,9 @@ class Container:
             options += ["--read-only-tmpfs=false", "--http-proxy=false", "--image-volume=ignore", "--passwd=false"]
         if pod.host and not kubelet.hosts and not self.is_sidecar and self not in pod.main[1:]:
             options.append(f"--network-alias={pod.host}")
+        # A real pod keeps its address. Here the name must not lead to the old one, where nothing would answer.
+        if self is pod.main[0]:
+            pod.publish(None)
         pod.note(f"{spec['name']} starts")
         self.process, self.code = self.spawn("run", "--rm", *options, image, *arguments), None
         self.starts += 1
