@@ -23,6 +23,7 @@ extension MachineDrill {
         {
             return command
         }
+        if themes.contains(.readers), generator.happens(permille: 200) { return turn(under: id) }
         let held = model.sessions[id]?.stays.keys.sorted() ?? []
         switch generator.below(10) {
         case 0, 1: return themes.contains(.drains) ? drain() : nil
@@ -52,6 +53,17 @@ extension MachineDrill {
             Acquisition(
                 Self.names[0], lease: id, requestID: newest + 1,
                 participant: generator.pick(["p", "q", "r"]), slots: latch.slotCount, mode: mode))
+    }
+
+    /// Lets writers and readers take turns in one latch, so that several readers wait at once.
+    private func turn(under id: LeaseID) -> Command {
+        let queue = model.latches[Self.names[0]]?.queue ?? []
+        if queue.count > 2 { return .release(queue[0].key) }
+        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        return .acquire(
+            Acquisition(
+                Self.names[0], lease: id, requestID: newest + 1, participant: "p",
+                mode: Mode(isShared: queue.contains { !$0.mode.isShared })))
     }
 
     private mutating func acquisition(under id: LeaseID) -> Acquisition {
