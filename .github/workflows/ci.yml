@@ -50,8 +50,9 @@ jobs:
 
   long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    # GitHub's own runners end a job after six hours, which is too short for the release check.
+    runs-on: ${{ vars.LONG_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 1440
     container:
       image: swift:6.3-bookworm
       options: --privileged --init
@@ -62,4 +63,7 @@ jobs:
           # The releases are built from the history.
           fetch-depth: 0
       - run: .ci/prepare-container
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: make ${{ github.event_name == 'schedule' && 'upgrade' || 'release-check' }}
