@@ -24,6 +24,7 @@ extension MachineDrill {
             return command
         }
         if themes.contains(.readers), generator.happens(permille: 200) { return turn(under: id) }
+        if let command = visitToWaitingGroup(under: id) { return command }
         let held = model.sessions[id]?.stays.keys.sorted() ?? []
         switch generator.below(10) {
         case 0, 1: return themes.contains(.drains) ? drain() : nil
@@ -64,6 +65,22 @@ extension MachineDrill {
             Acquisition(
                 Self.names[0], lease: id, requestID: newest + 1, participant: "p",
                 mode: Mode(isShared: queue.contains { !$0.mode.isShared })))
+    }
+
+    /// Lets a job with a minimum interval follow a group that still waits, and so has done no work.
+    private mutating func visitToWaitingGroup(under id: LeaseID) -> Command? {
+        for name in Self.names {
+            guard let latch = model.latches[name], let group = latch.queue.first?.group,
+                model.lack(of: group) != nil, generator.happens(permille: 100)
+            else { continue }
+            if latch.waiters.contains(where: { $0.interval > 0 }) { return .release(group) }
+            let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+            return .acquire(
+                Acquisition(
+                    name, lease: id, requestID: newest + 1, participant: "p",
+                    intervalMilliseconds: 60))
+        }
+        return nil
     }
 
     private mutating func acquisition(under id: LeaseID) -> Acquisition {
