@@ -218,8 +218,8 @@ extension GivenCall {
             guard window.contains(where: { log[$0].stay(request.key) == nil }) || room == .call
             else { return false }
         case .sequenced(_, let id, let requestID, .join):
-            guard requestID == 0 || log[applied].sessions[id]?.decided ?? 0 < requestID
-            else { return false }
+            let isNew: Bool = window.contains { log[$0].sessions[id]?.decided ?? 0 < requestID }
+            guard requestID == 0 || isNew else { return false }
         case .grantLease, .keyed(.grant), .openSession: break
         // default: open set (all other commands free something, or serve a holder)
         default: return false
