@@ -16,6 +16,10 @@ extension MachineDrill {
         return generator.happens(permille: 600) ? Self.names[0] : generator.pick(Self.names)
     }
 
+    func newestRequestID(of id: LeaseID) -> UInt64 {
+        model.sessions[id]?.usedRequestIDs.max() ?? 0
+    }
+
     mutating func participant(in name: PrimitiveName) -> String {
         let queue = model.latches[name]?.queue ?? []
         return queue.isEmpty || seldom() ? "p" : generator.pick(queue).name
@@ -64,7 +68,7 @@ extension MachineDrill {
         let ids = model.sessions.filter { $1.isLease }.keys.sorted().suffix(2)
         guard ids.count == 2 else { return .grantLease(timeoutMilliseconds: timeout()) }
         let (id, name) = (generator.pick(Array(ids)), name())
-        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        let newest = newestRequestID(of: id)
         let wait: UInt64 = generator.pick([40, .max, .max])
         return .acquire(
             Acquisition(

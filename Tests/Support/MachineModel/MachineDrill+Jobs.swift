@@ -41,7 +41,7 @@ extension MachineDrill {
             (mode.priority, mode.preemptMilliseconds) = (generator.pick([1, 2, 3]), 30)
         }
         let request = Acquisition(
-            name, lease: id, requestID: (model.sessions[id]?.usedRequestIDs.max() ?? 0) + 1,
+            name, lease: id, requestID: newestRequestID(of: id) + 1,
             participant: "q", slots: latch.slotCount, mode: mode,
             also: reads && themes.contains(.groups) ? generator.pick([[], [Self.names[1]]]) : [])
         return Command.acquire(request).revised

@@ -49,7 +49,7 @@ extension MachineDrill {
         let mode = Mode(
             priority: generator.pick([1, 2, 3]), preemptMilliseconds: generator.pick([4, 30, 200]),
             hearsDrain: true)
-        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        let newest = newestRequestID(of: id)
         return .acquire(
             Acquisition(
                 Self.names[0], lease: id, requestID: newest + 1,
@@ -60,7 +60,7 @@ extension MachineDrill {
     private func turn(under id: LeaseID) -> Command {
         let queue = model.latches[Self.names[0]]?.queue ?? []
         if queue.count > 2 { return .release(queue[0].key) }
-        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        let newest = newestRequestID(of: id)
         return .acquire(
             Acquisition(
                 Self.names[0], lease: id, requestID: newest + 1, participant: "p",
@@ -74,7 +74,7 @@ extension MachineDrill {
                 model.lack(of: group) != nil, generator.happens(permille: 100)
             else { continue }
             if latch.waiters.contains(where: { $0.interval > 0 }) { return .release(group) }
-            let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+            let newest = newestRequestID(of: id)
             return .acquire(
                 Acquisition(
                     name, lease: id, requestID: newest + 1, participant: "p",
@@ -109,7 +109,7 @@ extension MachineDrill {
             if !mode.preempts || seldom() { interval = self.interval() }
         }
         mode.isExtra = isExtra(with: interval)
-        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        let newest = newestRequestID(of: id)
         return Acquisition(
             name, lease: id, requestID: seldom() ? generator.draw(upTo: newest) : newest + 1,
             participant: generator.pick(["p", "q", "r", "s"]),
