@@ -31,7 +31,7 @@ KEY_EVENTS = 10_000
 # The kernel can drop the pages of a program's files, which would hide a leak of that size.
 OWN = "RssAnon"
 # A level series may rise by a twentieth, and by this much more.
-NOISE = {"memory MB": 4, "descriptors": 4, "threads": 4, "files": 0, "files MB": 2}
+NOISE = {"memory MB": 4, "descriptors": 4, "threads": 4, "files": 0, "files MB": 2, "latches": 0}
 NAMES = map("new-{}".format, itertools.count())
 
 
@@ -172,7 +172,7 @@ def one_round(nodes: Latchd, relay: Relay, loads: dict[str, Callable]) -> dict[s
         finally:
             stop.set()
     counts = {f"grants of {name}": load.result() for name, load in running.items()}
-    used = [{"namespace": "default", "name": name} for name in nodes.queues("new-")]
+    used = [{"namespace": space, "name": name} for space in ("default", "etcd.v3") for name in nodes.queues("new-", space)]
     for at in range(0, len(used), 100):
         nodes.read("LatchService/Delete", latches=used[at:at + 100], evenIfHeld=True)
     return counts | {"cut connections": cut, "new names": len(used)}
@@ -210,6 +210,7 @@ def test_age(programs, stack, tmp_path):
         for who, place in watched.items():
             for kind, value in usage(*place).items():
                 samples[kind, who].append(value)
+        samples["latches", "node 1"].append(nodes.total([1], "latchd_latches "))
 
     counts = {what: sum(one[what] for one in rounds) for what in rounds[0]}
     counts |= {what: nodes.total(nodes.ids, f"latchd_{what}_total")

@@ -143,11 +143,11 @@ class Latchd(Servers):
 
         return until(f"an answer to {method}", self.patience, ask)[0]
 
-    def queues(self, prefix: str = "") -> dict[str, list[str]]:
+    def queues(self, prefix: str = "", namespace: str = "default") -> dict[str, list[str]]:
         """The participants of each latch whose name has this prefix."""
         found, token = {}, ""
         while True:
-            page = self.read("Cluster/ListLatches", namespace="default", prefix=prefix, pageToken=token)
+            page = self.read("Cluster/ListLatches", namespace=namespace, prefix=prefix, pageToken=token)
             found |= {one["name"]: one["state"].get("participants", []) for one in page.get("latches", ())}
             if not (token := page.get("nextPageToken", "")):
                 return found
