@@ -222,6 +222,8 @@ def run_scenario(programs, system, one, story):
     """Returns the names of the broken rules and a report, or None and an error."""
     # etcd gets several tries, so that an accident of its own fails no run. latchd meets the fault only once.
     for _ in range(3):
+        # The pool ends its processes with SIGTERM, and their servers must end too.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
         try:
             violations, told = play(system, programs, one, story)
         except Exception as error:  # noqa: BLE001
@@ -232,6 +234,9 @@ def run_scenario(programs, system, one, story):
             broken, text = names(violations), report(violations, told)
             if system == "latchd" or broken.issuperset(one.excuses):
                 break
+        finally:
+            # An idle process waits for a lock of the pool, and there a handler may never run.
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
     return broken, text
 
 
@@ -241,8 +246,7 @@ def runs(request, programs, etcd_programs):
     build_go_client()
     tests = [item for item in request.session.items if item.path == request.path]
     width = min(len(tests), 3 * len(os.sched_getaffinity(0)))
-    # The pool ends its processes with SIGTERM, and their servers must end too.
-    with multiprocessing.get_context("spawn").Pool(width, signal.signal, (signal.SIGTERM, signal.default_int_handler)) as pool:
+    with multiprocessing.get_context("spawn").Pool(width) as pool:
         yield {test: pool.apply_async(run_scenario, [programs], test.callspec.params) for test in tests}
 
 
