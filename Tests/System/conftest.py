@@ -13,6 +13,7 @@ from xml.etree import ElementTree
 import pytest
 from harness import IS_LONG, ROOT, Failure, Servers, calm_nodes
 from harness.network import Network, is_isolated, isolation
+from harness.waiting import interrupt
 
 SEED = int(os.environ.get("LATCH_SEED") or random.randrange(10**9))
 # The one test of a pytest that `run_isolated` has started.
@@ -66,12 +67,6 @@ def pytest_configure(config):
         os.environ[name] = f"127.0.0.1,localhost,{os.environ.get(name, '')}".rstrip(",")
     if ISOLATED_TEST:
         config.args = [ISOLATED_TEST]
-
-
-def interrupt(*_):
-    # make repeats a SIGTERM, which would end the clean-up.
-    signal.signal(signal.SIGTERM, lambda *_: None)
-    raise KeyboardInterrupt
 
 
 def pytest_collection_modifyitems(config, items):

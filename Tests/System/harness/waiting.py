@@ -1,5 +1,6 @@
 """The one way to wait, to fail, and to run a command that must succeed."""
 import os
+import signal
 import subprocess
 import time
 from collections.abc import Callable
@@ -23,6 +24,12 @@ class Failure(SystemExit, Exception):
 
 class NoAnswer(Failure):
     """A server does not answer. For `until` that means: not yet."""
+
+
+def interrupt(*_: object) -> None:
+    """A signal handler that lets the clean-up run. make and pools repeat a SIGTERM, which would end it."""
+    signal.signal(signal.SIGTERM, lambda *_: None)
+    raise KeyboardInterrupt
 
 
 def expect(what: str, is_so: object) -> None:

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 import grpc
 import pytest
 from harness import NODES, Failure
+from harness.waiting import interrupt
 
 from .scene import Scene
 from .servers import SNAPSHOT_ENTRIES, Server
@@ -223,7 +224,7 @@ def run_scenario(programs, system, one, story):
     # etcd gets several tries, so that an accident of its own fails no run. latchd meets the fault only once.
     for _ in range(3):
         # The pool ends its processes with SIGTERM, and their servers must end too.
-        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        signal.signal(signal.SIGTERM, interrupt)
         try:
             violations, told = play(system, programs, one, story)
         except Exception as error:  # noqa: BLE001
