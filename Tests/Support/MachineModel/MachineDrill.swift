@@ -378,7 +378,7 @@ extension Answer {
         case .streamOpened(let key, let replay):
             return .streamOpened(key, replay: replay.map(\.numbers))
         case .placed(var place):
-            (place.holder, place.pause, place.isOwnerOver) = ("", nil, false)
+            (place.holder, place.pause) = ("", nil)
             if case .out = place.standing { place.standing = .out(nil) }
             if case .skipped = place.standing { place.standing = .skipped(sinceMilliseconds: 0) }
             return .placed(place)
