@@ -208,6 +208,13 @@ struct SnapshotCheckTests {
         #expect(throws: failure) { try LatchMachine(snapshot: replica.machine.encodeSnapshot()) }
     }
 
+    @Test("a name with two numbers is refused, but two spellings of an accent are two names (I22)")
+    func names() {
+        var replica = Replica()
+        for name in ["\u{e9}", "e\u{301}", "a", "b"] { replica.latch(replica.open(), 1, name) }
+        expectRefusals(of: replica, "name: it has two numbers")
+    }
+
     @Test("tables out of order, and unknown codes of jobs, are refused")
     func tables() {
         var keyed = Replica.withLeases()

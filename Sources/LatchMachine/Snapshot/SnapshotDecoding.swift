@@ -30,6 +30,7 @@ private struct SnapshotDecoder {
     var unused: [UnusedLatch] = []
     /// The acquisitions in the queues, which their leases do not list again.
     var acquisitions: [(key: ParticipantKey, latch: PrimitiveName)] = []
+    var names = NameNumbers()
 
     private var hasLeases: Bool { state.layout >= 7 }
     private var hasSlots: Bool { state.layout >= 8 }
@@ -142,6 +143,10 @@ private struct SnapshotDecoder {
         if newestNumber > 0 { primitive.changeAudience { $0.ring = ring } }
         let unusedSince = try reader.read(UInt64.self, "unused since")
         try readSessions(of: name, &primitive, &texts, from: &reader)
+        names.reset()
+        for text in texts where !names.number(of: text).isNew {
+            throw .invalid(field: "name", reason: "it has two numbers")
+        }
         // The participants of such a latch are checked with the keys.
         let mayShowKeys = state.layout >= 8 && name.isInKeyNamespace
         for key in queue.map(\.key)
