@@ -9,6 +9,8 @@ import time
 from harness.relay import in_thread
 
 NUMBERS = itertools.count(1)
+# The libraries' default for one call. latchctl waits longer for a write without an answer.
+TIMEOUT = 10
 
 
 class Job:
@@ -18,13 +20,21 @@ class Job:
         self.latch = latch or self.name
         # The first moment of each record, and of the orders `take` and `release`.
         self.seen = {}
-        # No client can choose the node of a call behind nginx, so all attempts of one may meet the victims.
-        self.may_repeat, self.repetitions = program.way == "nginx" and role in ("request", "newcomer"), 0
+        self.repetitions = 0
+
+    @property
+    def may_repeat(self):
+        """All attempts of a call may meet the victims. nginx chooses the node of each, and dnat that of a connection."""
+        if self.role not in ("request", "newcomer") or "begin" in self.seen:
+            return False
+        if self.program.way == "dnat":
+            return not self.repetitions and time.monotonic() - self.seen["take"] >= TIMEOUT
+        return self.program.way == "nginx" and self.repetitions < 2
 
     def hear(self, text):
         self.program.stage.tell(self.name, text)
         word = text.partition(" ")[0]
-        if not (self.may_repeat and word in ("error", "done") and "begin" not in self.seen and self.repetitions < 2):
+        if not (word in ("error", "done") and self.may_repeat):
             self.seen.setdefault(word, time.monotonic())
         elif word == "done" and not self.program.stage.is_over:
             self.repetitions += 1

@@ -44,7 +44,7 @@ def print_tables(results, ttl):
         ways, slowest = distinct(verdicts, "way"), max((one["seconds"] for one in verdicts if one["is_good"]), default=0)
         title += f", with a TTL of {ttl} s: {share(verdicts)}." + (f" The slowest success took {slowest:.1f} s." if slowest > 0 else "")
         if repetitions := sum(one["repetitions"] for one in verdicts):
-            title += f" Calls that were repeated behind nginx: {repetitions}."
+            title += f" Calls that were repeated behind nginx or dnat: {repetitions}."
         keys = ("scene", "kind") if check == "holders" else ("kind",)
         rows = [[value, *(share(verdicts, way=way, **{key: value}) for way in ways), share(verdicts, **{key: value})]
                 for key in keys for value in distinct(verdicts, key)]
