@@ -9,8 +9,8 @@ import time
 from harness.relay import in_thread
 
 NUMBERS = itertools.count(1)
-# The libraries' default for one call. latchctl waits longer for a write without an answer.
-TIMEOUT = 10
+# A library's call has 10 s. It ends up to a second sooner if the pause before its next attempt would not fit.
+TIMEOUT = 9
 
 
 class Job:
@@ -20,24 +20,25 @@ class Job:
         self.latch = latch or self.name
         # The first moment of each record, and of the orders `take` and `release`.
         self.seen = {}
-        self.repetitions = 0
+        self.repetitions, self.will_repeat = 0, False
 
-    @property
-    def may_repeat(self):
+    def may_repeat(self, text):
         """All attempts of a call may meet the victims. nginx chooses the node of each, and dnat that of a connection."""
         if self.role not in ("request", "newcomer") or "begin" in self.seen:
             return False
         if self.program.way == "dnat":
-            return not self.repetitions and time.monotonic() - self.seen["take"] >= TIMEOUT
-        return self.program.way == "nginx" and self.repetitions < 2
+            has_timed_out = text.startswith("error unavailable") and time.monotonic() - self.seen["take"] >= TIMEOUT
+            return has_timed_out and not self.repetitions
+        return self.program.way == "nginx" and text.startswith(("error", "done")) and self.repetitions < 2
 
     def hear(self, text):
         self.program.stage.tell(self.name, text)
         word = text.partition(" ")[0]
-        if not (word in ("error", "done") and self.may_repeat):
+        self.will_repeat |= self.may_repeat(text)
+        if not (word in ("error", "done") and self.will_repeat):
             self.seen.setdefault(word, time.monotonic())
         elif word == "done" and not self.program.stage.is_over:
-            self.repetitions += 1
+            self.repetitions, self.will_repeat = self.repetitions + 1, False
             self.take()
 
     def take(self):

@@ -1,4 +1,6 @@
 """Prints the results of the scenes, as Markdown. A figure such as 0/12 is failed/all."""
+from collections import Counter
+
 CHECKS = {"holders": "Holders that lost their latch", "waiters": "Waiters that did not get theirs",
           "releases": "Releases that did not arrive", "requests": "New requests that failed"}
 
@@ -43,8 +45,8 @@ def print_tables(results, ttl):
             continue
         ways, slowest = distinct(verdicts, "way"), max((one["seconds"] for one in verdicts if one["is_good"]), default=0)
         title += f", with a TTL of {ttl} s: {share(verdicts)}." + (f" The slowest success took {slowest:.1f} s." if slowest > 0 else "")
-        if repetitions := sum(one["repetitions"] for one in verdicts):
-            title += f" Calls that were repeated behind nginx or dnat: {repetitions}."
+        if repeated := Counter(f"{one['kind']} behind {one['way']}" for one in verdicts for _ in range(one["repetitions"])):
+            title += f" Repeated calls: {', '.join(f'{count} of {who}' for who, count in repeated.items())}."
         keys = ("scene", "kind") if check == "holders" else ("kind",)
         rows = [[value, *(share(verdicts, way=way, **{key: value}) for way in ways), share(verdicts, **{key: value})]
                 for key in keys for value in distinct(verdicts, key)]
