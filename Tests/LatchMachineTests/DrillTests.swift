@@ -90,7 +90,7 @@ struct DrillTests {
 
     @Test(
         "drills that once differed from the model",
-        arguments: [287, 324, 950, 1943, 3282] as [UInt64])
+        arguments: [287, 324, 950, 1943, 3282, 18_787] as [UInt64])
     func kept(seed: UInt64) throws {
         var drill = MachineDrill(seed: seed)
         try drill.run(entries: 300)

@@ -134,7 +134,13 @@ extension MachineModel {
         _ request: Acquisition, as keys: [ParticipantKey], in names: [PrimitiveName]
     ) -> Answer {
         let present = zip(keys, names).filter { stay($0.0) != nil }
-        guard !present.isEmpty else { return .placed(Place(.out(nil))) }
+        guard !present.isEmpty else {
+            // An ended group that is larger than the request may still have its last members.
+            guard let group = groups[request.key], group.end != nil else {
+                return .placed(Place(.out(nil)))
+            }
+            return .placed(place(ofGroup: request.key, group))
+        }
         let fits = present.allSatisfy { key, name in
             guard let found = find(key) else { return false }
             let member = found.latch.queue[found.position]
