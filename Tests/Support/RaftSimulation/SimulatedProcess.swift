@@ -76,8 +76,8 @@ final class SimulatedProcess: @unchecked Sendable {
     var heardAt: UInt64 = 0
     /// The sinks of this process's event streams.
     var sinks: [AnswerSink] = []
-    /// The index of a snapshot that will replace the state machine. Nil for none.
-    var restoring: LogIndex?
+    /// The indexes of the snapshots that may replace the state machine, oldest first.
+    var restoring: [UInt64] = []
     /// The index of the newest snapshot that this process installed. 0 for none.
     var restoredAt: UInt64 = 0
     /// The number of times that the process was stopped.
@@ -140,7 +140,7 @@ final class SimulatedProcess: @unchecked Sendable {
         heardRounds = [:]
         handedCalls = HandedCalls()
         sinks = []
-        restoring = nil
+        restoring = []
         restoredAt = 0
         configuration = nil
     }

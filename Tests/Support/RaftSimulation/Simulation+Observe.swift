@@ -39,7 +39,7 @@ extension Simulation: TurnObserver {
         checkReads(effects, of: process, raft)
         if let snapshot = effects.restore {
             mark(.restoredAtNewNode)
-            process.restoring = snapshot.lastIncludedIndex
+            process.restoring.append(snapshot.lastIncludedIndex.rawValue)
             process.record.installs += 1
         }
     }
@@ -64,8 +64,9 @@ extension Simulation: TurnObserver {
             }
             process.configuration = raft.configuration
         }
-        if let index = process.restoring, process.record.applied >= index.rawValue {
-            (process.restoring, process.restoredAt) = (nil, process.record.applied)
+        if let index = process.restoring.first, process.record.applied >= index {
+            process.restoredAt = process.record.applied
+            process.restoring.removeAll { $0 <= process.restoredAt }
             expectFrames(at: process)
         } else if process.turns.isMultiple(of: 8) {
             expectFrames(at: process)
@@ -125,7 +126,7 @@ extension Simulation: TurnObserver {
         try require(
             applied <= raft.commitIndex, "I9 index chain",
             "\(process.id)'s machine is at \(applied), its log at \(raft.commitIndex)")
-        if isBehind, process.restoring == nil { expect(process, toGoOnFrom: applied.rawValue) }
+        if isBehind, process.restoring.isEmpty { expect(process, toGoOnFrom: applied.rawValue) }
         let digest = node.machine.digest
         trace.fold(5, applied.rawValue, digest)
         if !process.hasDiverged { try observer.noteDigest(digest, at: applied, of: process.id) }
@@ -137,7 +138,7 @@ extension Simulation: TurnObserver {
         guard record.awaitedProgress != index else { return }
         record.awaitedProgress = index
         after(Self.deliveryDelay, ifUndisturbed: process) { [self] in
-            guard record.applied == index, process.restoring == nil else { return }
+            guard record.applied == index, process.restoring.isEmpty else { return }
             fail(Violation("I9 index chain", "\(process.id)'s machine stays at \(index)"))
         }
     }
