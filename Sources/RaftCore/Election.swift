@@ -10,9 +10,12 @@ struct Election: Sendable {
     /// The rounds of a pre-candidate that have timed out, oldest first. Each can still win, because
     /// a voter's disk or link may only be slow.
     var earlierBallots: [Ballot] = []
-    /// The round of pre-votes that began this server's last election, and how long it took.
+    /// The round of pre-votes that began this server's last election, and how long it took. A voter
+    /// knows only the beginning.
     var canvass: (began: Instant, milliseconds: UInt64) = (Instant(milliseconds: 0), 0)
-    /// After a split vote in this term: the moment until which another candidate goes first.
+    /// The first pre-vote for the newest term that this server had no reason to refuse.
+    var asked: (term: Term, at: Instant)?
+    /// The moment until which another candidate of this term goes first.
     var givesWayUntil: Instant?
     /// Whether another candidate may have won this term, and its first message is not due yet.
     var rivalMayLead: Bool = false
@@ -49,8 +52,8 @@ extension Raft {
         if isBetter { giveWay() }
     }
 
-    /// Lets a better candidate of this term begin the next one, for twice as long as this election
-    /// has taken.
+    /// Lets another candidate of this term lead or begin the next one, for twice as long as this
+    /// election has taken.
     mutating func giveWay() {
         election.givesWayUntil = now.advanced(
             byMilliseconds: 2 &* now.milliseconds(since: election.canvass.began))
@@ -143,6 +146,7 @@ extension Raft {
             let place = election.unreachable.firstIndex { server < $0 }
             election.unreachable.insert(server, at: place ?? election.unreachable.count)
         }
+        if server == votedFor { election.givesWayUntil = nil }
         switch role {
         case .leader:
             loseLink(to: server, into: &effects)

@@ -163,6 +163,11 @@ extension Raft {
         if votedFor != message.from {
             votedFor = message.from
             persistVote(into: &effects)
+            // The winner's first heartbeat may be slower than this server's next pre-votes.
+            if let asked = election.asked, asked.term == currentTerm {
+                election.canvass.began = asked.at
+                giveWay()
+            }
         }
         // §5.2: a granted vote restarts the election timer.
         election.deadline = electionTimeout()
@@ -181,12 +186,16 @@ extension Raft {
     private mutating func handlePreVote(
         _ request: RequestVote, of message: Message, into effects: inout Effects
     ) {
+        let refusal: VoteRefusal? = refusalOfPreVote(request, of: message)
+        if refusal == nil, message.term > election.asked?.term ?? .zero {
+            election.asked = (message.term, now)
+        }
         // D20: another election would end the one whose vote is on its way to the disk.
         guard isVoteDurable else {
             effects.decisions.append(.ignoredMessage(from: message.from, reason: .voteUnderWay))
             return
         }
-        if let refusal = refusalOfPreVote(request, of: message) {
+        if let refusal {
             return refuse(request, of: message, because: refusal, into: &effects)
         }
         effects.decisions.append(

@@ -72,6 +72,7 @@ extension Raft {
         election.hastenedDeadline = nil
         election.hastenedCampaigns = 0
         election.roundsLeftOut = 0
+        election.asked = nil
         (election.givesWayUntil, election.rivalMayLead) = (nil, false)
         election.ballot.othersHearLeader = false
     }
@@ -86,6 +87,7 @@ extension Raft {
         role = .leader
         leader = id
         incomingSnapshot = nil
+        election.asked = nil
         (election.givesWayUntil, election.rivalMayLead) = (nil, false)
         election.suspect = nil
         election.hastenedDeadline = nil

@@ -180,4 +180,67 @@ struct PreVoteTests {
         #expect(server.raft.role == .follower)
         #expect(server.raft.deadline > server.now)
     }
+
+    /// Returns a server that voted for server 3 after a minute without a leader.
+    private func voter(after delay: UInt64, sync: UInt64 = 0) throws -> TestServer {
+        var server = try TestServer.follower()
+        server.now = server.now.advanced(byMilliseconds: 60_000)
+        server.receive(RequestVote.vote(isPreVote: true), from: TestServer.three, term: 2)
+        server.now = server.now.advanced(byMilliseconds: delay)
+        server.receive(RequestVote.vote(isPreVote: true), from: TestServer.three, term: 2)
+        server.receive(RequestVote.vote(), from: TestServer.three, term: 2)
+        server.now = server.now.advanced(byMilliseconds: sync)
+        server.persisted()
+        return server
+    }
+
+    /// Lets server 2 grant all pre-votes at once. Returns the time until term 3 begins.
+    private func wait(of server: inout TestServer) -> UInt64 {
+        let start = server.now
+        for _ in 0..<100 where server.raft.currentTerm == Term(2) {
+            server.waitForTimer()
+            server.receive(server.vote(isPreVote: true), term: 3)
+        }
+        return server.now.milliseconds(since: start)
+    }
+
+    @Test(
+        "a voter waits for its candidate twice as long as the election has taken, within a limit",
+        arguments: [
+            (10, 10, 300...600), (1_000, 0, 2_000...2_600), (0, 1_000, 2_000...2_600),
+            (60_000, 0, 5_300...6_200),
+        ] as [(UInt64, UInt64, ClosedRange<UInt64>)])
+    func voterGivesWay(delay: UInt64, sync: UInt64, expected: ClosedRange<UInt64>) throws {
+        var server = try voter(after: delay, sync: sync)
+        #expect(expected.contains(wait(of: &server)))
+    }
+
+    @Test("a voter does not wait for one that has led or is gone", arguments: [true, false])
+    func nobodyToWaitFor(hasLed: Bool) throws {
+        var server = try voter(after: 1_000)
+        if hasLed {
+            server.receive(
+                .appendEntries(.heartbeat(after: 0, term: 0)), from: TestServer.three, term: 2)
+        } else {
+            server.step(.peerUnreachable(TestServer.three))
+        }
+        #expect(wait(of: &server) <= 600)
+    }
+
+    @Test("a pre-vote from before a leadership delays no election", arguments: [true, false])
+    func oldPreVote(leads: Bool) throws {
+        var server = try TestServer.candidate()
+        server.receive(RequestVote.vote(isPreVote: true), from: TestServer.three, term: 2)
+        server.receive(
+            leads ? server.vote(isPreVote: false) : .appendEntries(.heartbeat(after: 0, term: 0)),
+            term: 1)
+        server.persisted()
+        server.now = server.now.advanced(byMilliseconds: 60_000)
+        server.receive(
+            RequestVote.vote(lastIndex: 1, lastTerm: 1, isTransfer: true), from: TestServer.three,
+            term: 2)
+        server.persisted()
+        #expect(server.raft.votedFor == TestServer.three)
+        #expect(wait(of: &server) <= 600)
+    }
 }

@@ -31,6 +31,9 @@ struct RaftTimers {
     var votesDue: UInt64 = 0
     /// The last term in which it refused a rival, because it had voted for itself.
     var splitTerm: Term?
+    /// The first request for a pre-vote in each term, and the last turn with a vote under way.
+    var askedAt: [Term: UInt64] = [:]
+    var votedAt: UInt64 = 0
     /// Whether its term or vote waited for the disk after its last turn.
     var wasVoteUnderWay: Bool = false
     /// The servers that have answered it as leader.
@@ -65,6 +68,9 @@ extension Simulation {
                 max(newest.term, message.term), max(newest.committed, append.leaderCommit)
             )
         case .requestVote(let request):
+            if request.isPreVote, record.timers.askedAt[message.term] == nil {
+                record.timers.askedAt[message.term] = process.clock
+            }
             if process.framesOfTurn == 0 { try checkVote(request, of: message, at: process) }
         case .requestVoteReply(let reply):
             if reply.isPreVote, reply.voteGranted,
@@ -143,6 +149,7 @@ extension Simulation {
             (record.timers.contactAt, record.timers.reset) = (clock, (clock, clock))
         }
         record.noteStall(at: clock, timeout: timeouts.upperBound)
+        if record.timers.wasVoteUnderWay { record.timers.votedAt = clock }
         if record.timers.wasVoteUnderWay, let since = record.timers.candidateSince {
             record.timers.votesDue = clock + 2 * (clock - since)
         }
@@ -245,7 +252,7 @@ extension Simulation {
         }
     }
 
-    /// A majority in any round begins the election, however late. A server gives way only after a
+    /// A majority in any round begins the election, however late. A candidate gives way only after a
     /// split vote on a slow network. Without streams, a voter may have refused a copy first.
     private func checkPreVotes(of process: SimulatedProcess, _ raft: Raft) throws(Violation) {
         if process.record.timers.preVotes.last?.round != raft.openRound {
@@ -253,7 +260,11 @@ extension Simulation {
         }
         let timers: RaftTimers = process.record.timers
         // Its own election may still be won until its voters have had their time.
-        let due: UInt64 = timers.candidateSince == nil ? 0 : timers.votesDue
+        var due: UInt64 = timers.candidateSince == nil ? 0 : timers.votesDue
+        // A voter waits for its candidate twice as long as the election has taken.
+        if raft.votedFor ?? raft.id != raft.id, let askedAt = timers.askedAt[raft.currentTerm] {
+            due = timers.votedAt + 2 * (timers.votedAt - min(askedAt, timers.votedAt))
+        }
         let isWon: Bool = timers.preVotes.suffix(64).contains {
             $0.openedAt >= due
                 && raft.configuration.voters.count(where: $0.voters.contains) + 1
