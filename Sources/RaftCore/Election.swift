@@ -13,7 +13,7 @@ struct Election: Sendable {
     /// The round of pre-votes that began this server's last election, and how long it took. A voter
     /// knows only the beginning.
     var canvass: (began: Instant, milliseconds: UInt64) = (Instant(milliseconds: 0), 0)
-    /// The first pre-vote for the newest term that this server had no reason to refuse.
+    /// The first request for a pre-vote in the newest term that this server could grant.
     var asked: (term: Term, at: Instant)?
     /// The moment until which another candidate of this term goes first.
     var givesWayUntil: Instant?

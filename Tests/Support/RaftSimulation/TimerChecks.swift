@@ -262,7 +262,9 @@ extension Simulation {
         // Its own election may still be won until its voters have had their time.
         var due: UInt64 = timers.candidateSince == nil ? 0 : timers.votesDue
         // A voter waits for its candidate twice as long as the election has taken.
-        if raft.votedFor ?? raft.id != raft.id, let askedAt = timers.askedAt[raft.currentTerm] {
+        if raft.votedFor ?? raft.id != raft.id, timers.contactAt <= timers.votedAt,
+            let askedAt = timers.askedAt[raft.currentTerm]
+        {
             due = timers.votedAt + 2 * (timers.votedAt - min(askedAt, timers.votedAt))
         }
         let isWon: Bool = timers.preVotes.suffix(64).contains {
