@@ -170,15 +170,17 @@ struct LatchV1Failover {
         "Without a quorum sessions are in jeopardy, not lost; with a quorum they are alive again"
     )
     func jeopardy() async throws {
-        try await TestCluster.withCluster { cluster in
-            try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
+        // A node gives a renewal back only when it misses its quorum, and that takes a timeout.
+        try await TestCluster.withCluster(timing: .quick) { cluster in
+            let leader = try await cluster.leader()
+            let others = cluster.ids.filter { $0 != leader }
+            try await NodeConnection.with(endpoint: cluster.endpoint(of: leader)) { connection in
                 let caller = LatchV1Caller(connection, "jeopardy")
-                let session = try await caller.open()
-                for id in [2, 3] { await cluster.signal(id, SIGSTOP) }
-                // The answer comes before any timeout of these nodes has run out.
+                let session = try await eventually("a session") { try await caller.open() }
+                for id in others { await cluster.signal(id, SIGSTOP) }
                 let inJeopardy = try await beat(connection, session)
                 #expect(inJeopardy.state == .jeopardy)
-                for id in [2, 3] { await cluster.signal(id, SIGCONT) }
+                for id in others { await cluster.signal(id, SIGCONT) }
                 let after = try await eventually("a decision") {
                     let life = try await beat(connection, session)
                     return life.state == .jeopardy ? nil : life
