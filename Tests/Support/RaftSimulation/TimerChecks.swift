@@ -252,8 +252,8 @@ extension Simulation {
         }
     }
 
-    /// A majority in any round begins the election, however late. A candidate gives way only after a
-    /// split vote on a slow network. Without streams, a voter may have refused a copy first.
+    /// A majority in any round begins the election, however late. A candidate gives way only after
+    /// a split vote on a slow network. Without streams, a voter may have refused a copy first.
     private func checkPreVotes(of process: SimulatedProcess, _ raft: Raft) throws(Violation) {
         if process.record.timers.preVotes.last?.round != raft.openRound {
             process.record.timers.preVotes.append((raft.openRound, process.clock, []))
