@@ -36,6 +36,12 @@ struct Election: Sendable {
     var hastenedDeadline: Instant?
     /// The number of quick vote rounds since the evidence. It has a limit.
     var hastenedCampaigns = 0
+
+    /// Forgets all reasons to hasten or delay a campaign, because the term has a leader.
+    mutating func end() {
+        (suspect, hastenedDeadline, hastenedCampaigns) = (nil, nil, 0)
+        (asked, givesWayUntil, rivalMayLead) = (nil, nil, false)
+    }
 }
 
 extension Raft {

@@ -68,12 +68,8 @@ extension Raft {
         }
         election.lastLeaderContact = now
         election.deadline = electionTimeout().advanced(byMilliseconds: stallAllowance(at: now))
-        election.suspect = nil
-        election.hastenedDeadline = nil
-        election.hastenedCampaigns = 0
+        election.end()
         election.roundsLeftOut = 0
-        election.asked = nil
-        (election.givesWayUntil, election.rivalMayLead) = (nil, false)
         election.ballot.othersHearLeader = false
     }
 
@@ -87,11 +83,7 @@ extension Raft {
         role = .leader
         leader = id
         incomingSnapshot = nil
-        election.asked = nil
-        (election.givesWayUntil, election.rivalMayLead) = (nil, false)
-        election.suspect = nil
-        election.hastenedDeadline = nil
-        election.hastenedCampaigns = 0
+        election.end()
         let noOp = Entry(index: log.lastIndex.next(), term: currentTerm, payload: [])
         leadership = Leadership()
         leadership.noOpIndex = noOp.index
