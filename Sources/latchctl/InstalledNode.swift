@@ -1,3 +1,4 @@
+import CommandGuard
 import Foundation
 import LatchClient
 import LatchConsole
@@ -28,15 +29,8 @@ struct InstalledNode: Equatable {
     static func find() -> InstalledNode? {
         guard access(Installation.configuration, R_OK) == 0, let latchd = ConfigCheck.findLatchd()
         else { return nil }
-        let (process, output): (Process, Pipe) = (Process(), Pipe())
-        process.executableURL = URL(fileURLWithPath: latchd)
-        process.arguments = ["--check", "--config", Installation.configuration]
-        process.standardOutput = output
-        process.standardError = FileHandle.nullDevice
-        guard (try? process.run()) != nil else { return nil }
-        let settings: Data = output.fileHandleForReading.readDataToEndOfFile()
-        process.waitUntilExit()
-        return InstalledNode(settings: String(decoding: settings, as: UTF8.self))
+        let words: [String] = ["--check", "--config", Installation.configuration]
+        return InstalledNode(settings: output(of: latchd, words, isQuiet: true).text)
     }
 }
 

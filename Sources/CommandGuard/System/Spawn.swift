@@ -1,5 +1,6 @@
 import CLatchProcess
 import Foundation
+import LatchConsole
 import LatchFiles
 
 /// Starts one process with `posix_spawn`.
@@ -13,6 +14,8 @@ struct Spawn {
     let arguments: [UnsafeMutablePointer<CChar>]
     /// The descriptors that stay open in the new process, with the same numbers.
     var kept: [Int32] = []
+    /// The descriptors that replace standard streams, by the number of the stream.
+    var streams: [Int32: Int32] = [:]
     /// The new process ignores a signal only if this process does so too.
     var signals: SignalState = SignalState()
     /// Whether the new process leads a new process group.
@@ -33,6 +36,9 @@ struct Spawn {
         // Duplicating a descriptor onto itself clears its close-on-exec flag.
         for descriptor in kept {
             posix_spawn_file_actions_adddup2(&actions, descriptor, descriptor)
+        }
+        for (stream, descriptor) in streams {
+            posix_spawn_file_actions_adddup2(&actions, descriptor, stream)
         }
         var blocked: sigset_t = SignalState.set(signals.blocked)
         var defaults: sigset_t = SignalState.set(~signals.ignored)
@@ -65,6 +71,40 @@ struct Spawn {
         }
         return all
     }
+}
+
+/// Runs a program to its end. Returns its exit status or fatal signal, and its standard output.
+///
+/// Foundation's `Process` can wait without end if the loopback interface is down.
+/// - Parameter isQuiet: Whether all error messages are dropped.
+package func output(
+    of path: String, _ words: [String], isQuiet: Bool = false
+) -> (status: Int32, text: String) {
+    func failure(_ code: Int32) -> (Int32, String) {
+        let cause: String = String(cString: strerror(code))
+        if !isQuiet { Console.complain("latchctl: cannot run \(path): \(cause)") }
+        return (1, "")
+    }
+    var ends: [Int32] = [0, 0]
+    guard latchd_pipe(&ends) == 0 else { return failure(errno) }
+    let reader: FileHandle = FileHandle(fileDescriptor: ends[0], closeOnDealloc: true)
+    let null: Int32 = open("/dev/null", O_WRONLY | O_CLOEXEC)
+    defer { close(null) }
+    let arguments: [UnsafeMutablePointer<CChar>] = ([path] + words).map(cString)
+    defer { for text in arguments { text.deallocate() } }
+    // If SIGCHLD is ignored, the kernel drops the exit status.
+    let handler: sig_t? = signal(SIGCHLD, SIG_DFL)
+    defer { signal(SIGCHLD, handler) }
+    let (pid, error): (Int32, Int32) = Spawn(
+        path: path, arguments: arguments, streams: [1: ends[1], 2: isQuiet ? null : 2],
+        leadsGroup: false
+    ).start()
+    close(ends[1])
+    guard error == 0 else { return failure(error) }
+    let text: String = String(decoding: reader.readDataToEndOfFile(), as: UTF8.self)
+    var status: Int32 = 0
+    while waitpid(pid, &status, 0) < 0, errno == EINTR {}
+    return (status & 0x7F == 0 ? status >> 8 : status & 0x7F, text)
 }
 
 /// Returns a C string. The caller frees it, or keeps it until the process ends.

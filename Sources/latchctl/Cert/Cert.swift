@@ -1,8 +1,8 @@
 import ArgumentParser
+import CommandGuard
 import Foundation
 import LatchClient
 import LatchConsole
-import LatchFiles
 
 /// `latchctl cert`.
 struct Cert: ParsableCommand {
@@ -148,20 +148,10 @@ struct CertCluster: AsyncParsableCommand {
 
     /// Asks latchd for the name of the cluster and its members.
     private func members() throws -> String {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: try ConfigCheck.latchd())
-        // latchd does not inherit a descriptor such as /dev/fd/63.
-        let stream =
-            file != "-" && FileBytes.isStream(file) ? FileHandle(forReadingAtPath: file) : nil
-        process.standardInput = stream ?? FileHandle.standardInput
-        process.arguments = ["--members", "--config", stream == nil ? file : "-"]
-        let output = Pipe()
-        process.standardOutput = output
-        try process.run()
-        let text = output.fileHandleForReading.readDataToEndOfFile()
-        process.waitUntilExit()
-        guard process.terminationStatus == 0 else { throw ExitCode(process.terminationStatus) }
-        return String(decoding: text, as: UTF8.self)
+        let (status, text): (Int32, String) = output(
+            of: try ConfigCheck.latchd(), ["--members", "--config", file])
+        guard status == 0 else { throw ExitCode(status) }
+        return text
     }
 }
 

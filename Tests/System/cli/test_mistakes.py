@@ -97,6 +97,16 @@ def test_the_certificate_of_the_installed_node_may_be_closed(stage):
     stage.type(with_own_mounts(stage, script, "--net"), 1, "be root or use --tls")
 
 
+def test_certificates_need_no_network(stage):
+    script = f"{INIT} > /dev/null; latchctl cert cluster - < node-1/node1.yaml"
+    assert stage.type(with_own_mounts(stage, script, "--net")) == "All certificates are there already.\n"
+
+
+def test_certificates_take_a_pipe_and_the_status_of_latchd(stage):
+    stage.type(f"{INIT} && mkdir other && cd other && latchctl cert cluster <(cat ../node-1/node1.yaml) && ls node-1/tls.key")
+    stage.type("trap '' CHLD; exec latchctl cert cluster <(echo 'node: x')", 78, "is not a whole number")
+
+
 def test_a_command_runs_without_temporary_directories(stage):
     script = ("for one in /tmp /dev/shm /run /var/tmp; do mount --rbind $one $one; mount -o remount,bind,ro $one; done; "
               "unset TMPDIR RUNTIME_DIRECTORY XDG_RUNTIME_DIR; latchctl guard -- latchctl run --ttl 1h bare -- false")
