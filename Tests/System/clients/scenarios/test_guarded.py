@@ -35,11 +35,11 @@ class TicketNode(Node):
 class Scene:
     """A team with a scripted node. The guard's socket exists after `listen`, and accepts only within `said`."""
 
-    def __init__(self, stage):
+    def __init__(self, stage, *variables):
         self.path = f"{stage.stack.enter_context(tempfile.TemporaryDirectory())}/guard"
         self.socket = stage.stack.enter_context(socket.socket(socket.AF_UNIX))
         self.node = stage.stack.enter_context(contextlib.closing(TicketNode()))
-        self.team = stage.team(self.node.address_for, is_known=False, prefix=["env", f"LATCHD_GUARD={self.path}"])
+        self.team = stage.team(self.node.address_for, is_known=False, prefix=["env", f"LATCHD_GUARD={self.path}", *variables])
         self.lines = []
 
     def listen(self, backlog=100):
@@ -102,7 +102,7 @@ def test_guarded_crash(stage):
 
 def test_guard_hears(stage):
     """The guard knows of a lease by its first Acquire, and of its end after a clean close."""
-    scene = Scene(stage)
+    scene = Scene(stage, "WORKER_CLOSES_PATIENTLY=1")
     team, node = scene.team, scene.node
     scene.listen()
     may_hold = threading.Event()

@@ -46,6 +46,8 @@ enum Worker {
         let environment: [String: String] = ProcessInfo.processInfo.environment
         var settings: LatchSettings = LatchSettings()
         settings.tls = environment["LATCHCTL_TLS"].flatMap { $0.isEmpty ? nil : $0 }
+        // A test of a clean close must not race the time that a shutdown gives the node.
+        if environment["WORKER_CLOSES_PATIENTLY"] != nil { settings.shutdownTime = .seconds(60) }
         do {
             return try LatchCluster(
                 endpoints: [environment["LATCHCTL_ENDPOINTS"] ?? ""], settings: settings)
