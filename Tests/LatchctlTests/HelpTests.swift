@@ -25,6 +25,12 @@ struct HelpTests {
         }
     }
 
+    @Test("the error of a cluster without a leader comes with advice")
+    func noLeader() {
+        let error = LatchError(.noLeader, "the cluster had no leader for 5 ms")
+        #expect(explain(error).contains("5 ms\nA leader needs a majority"))
+    }
+
     @Test("the manual names every verb, and every exit code of latchctl")
     func documented() throws {
         let document = try Repository.text("Docs/CommandLine.md")

@@ -78,7 +78,6 @@ def proxy(stage):
 
 
 @pytest.mark.parametrize(("code", "reason", "advice"), [
-    (Code.UNAVAILABLE, "no-leader", "A leader needs a majority"),
     (Code.RESOURCE_EXHAUSTED, "limit", "at one of its limits"),
     (Code.UNAVAILABLE, "outcome-unknown", "before you repeat it"),
 ])
