@@ -27,19 +27,21 @@ class TicketNode(Node):
         return answer
 
     def RevokeLease(self, request, context):
+        answer = super().RevokeLease(request, context)
         if not self.revokes:
             refuse(context, grpc.StatusCode.PERMISSION_DENIED, "denied")
-        return super().RevokeLease(request, context)
+        return answer
 
 
 class Scene:
     """A team with a scripted node. The guard's socket exists after `listen`, and accepts only within `said`."""
 
-    def __init__(self, stage, *variables):
+    def __init__(self, stage):
         self.path = f"{stage.stack.enter_context(tempfile.TemporaryDirectory())}/guard"
         self.socket = stage.stack.enter_context(socket.socket(socket.AF_UNIX))
         self.node = stage.stack.enter_context(contextlib.closing(TicketNode()))
-        self.team = stage.team(self.node.address_for, is_known=False, prefix=["env", f"LATCHD_GUARD={self.path}", *variables])
+        prefix = ["env", f"LATCHD_GUARD={self.path}", "WORKER_CLOSES_PATIENTLY=1"]
+        self.team = stage.team(self.node.address_for, is_known=False, prefix=prefix)
         self.lines = []
 
     def listen(self, backlog=100):
@@ -102,7 +104,7 @@ def test_guarded_crash(stage):
 
 def test_guard_hears(stage):
     """The guard knows of a lease by its first Acquire, and of its end after a clean close."""
-    scene = Scene(stage, "WORKER_CLOSES_PATIENTLY=1")
+    scene = Scene(stage)
     team, node = scene.team, scene.node
     scene.listen()
     may_hold = threading.Event()
@@ -145,6 +147,8 @@ def test_guard_keeps_a_living_lease(stage):
     scene.node.revokes = False
     take_and_release(scene.team, "a", HOUR)
     scene.team.finish()
+    used, refused = ({one.lease_id for one in scene.node.seen[call]} for call in ("acquire", "revoke"))
+    expect(f"each library tries to revoke its lease: {refused} of {used}", refused == used)
     scene.has_said(scene.team, "")
 
 
