@@ -72,8 +72,11 @@ extension Simulation {
         to request: SimulatedClient.Request, on sink: AnswerSink, from process: SimulatedProcess
     ) {
         guard process.isRunning else { return }
-        // The node's clock may be 5 % slow, and the node collects keep-alives first.
-        var bound = options.requestTimeoutMilliseconds * 106 / 100 + 200
+        var timeout: UInt64 = options.requestTimeoutMilliseconds
+        // A keep-alive's timeout begins when the node has collected others for the same entry.
+        if case .renew = request { timeout += options.renewalDelayMilliseconds.upperBound }
+        // The node's clock may be 5 % slow.
+        var bound = timeout * 106 / 100 + 200
         // A large request may wait for its turn first.
         bound *= sink.call.isPaced ? 2 : request.rounds
         if options.hasSmallTurns { bound += 4 * UInt64(process.record.unanswered.count) }
