@@ -18,6 +18,17 @@ struct RefusalTests {
         #expect(RefusalReason("later") == .other("later"))
     }
 
+    @Test("a refusal gives its error code")
+    func codes() {
+        let codes: [(RefusalReason, LatchError.Code)] = [
+            (.unknownSession, .sessionLost), (.noLeader, .noLeader), (.overloaded, .overloaded),
+            (.limit, .overloaded), (.outcomeUnknown, .outcomeUnknown), (.invalid, .invalidArgument),
+            (.tokenMoved, .tokenMoved), (.noSuchParticipant, .notFound), (.noSuchLatch, .notFound),
+            (.denied, .denied), (.gap, .refused), (.other("later"), .refused),
+        ]
+        for (reason, code) in codes { #expect(reason.code == code) }
+    }
+
     @Test("only calls that may succeed later are repeated")
     func retries() {
         for reason in [RefusalReason.noLeader, .overloaded, .outcomeUnknown, .other("later")] {
