@@ -42,13 +42,21 @@ extension Simulation {
             !options.hasSmallTurns
         else { return }
         // The node collects keep-alives first, and looks at them every 50 ms.
-        let delay: UInt64 = min(options.renewalDelayMilliseconds.upperBound, patience / 2) + 110
+        let delay: UInt64 = collectingMilliseconds(of: call) + 110
         after((patience + delay) * 106 / 100, ifUndisturbed: call.process) {
             call.expect(
                 sink.isCompleted || call.record.knewLeaderAt >= call.givenAt
                     || call.record.applied > call.applied, "C17 answered once",
                 "has no leader, and keeps a renewal")
         }
+    }
+
+    /// The longest time for which a node lets a keep-alive wait for others: a thirtieth of the TTL.
+    private func collectingMilliseconds(of call: GivenCall) -> UInt64 {
+        guard case .request(.renew(let renewal)) = call.purpose else { return 0 }
+        let ttl: UInt64 = call.log[call.applied].sessions[renewal.session]?.timeout ?? .max
+        let bounds: ClosedRange<UInt64> = options.renewalDelayMilliseconds
+        return min(max(ttl / 30, bounds.lowerBound), bounds.upperBound)
     }
 
     /// Renews many unknown sessions at once. The node then collects keep-alives for a while.
@@ -72,9 +80,8 @@ extension Simulation {
         to request: SimulatedClient.Request, on sink: AnswerSink, from process: SimulatedProcess
     ) {
         guard process.isRunning else { return }
-        var timeout: UInt64 = options.requestTimeoutMilliseconds
         // A keep-alive's timeout begins when the node has collected others for the same entry.
-        if case .renew = request { timeout += options.renewalDelayMilliseconds.upperBound }
+        let timeout = options.requestTimeoutMilliseconds + collectingMilliseconds(of: sink.call)
         // The node's clock may be 5 % slow.
         var bound = timeout * 106 / 100 + 200
         // A large request may wait for its turn first.
