@@ -177,11 +177,14 @@ def limit(in_flight: int, seconds: float) -> float:
 
 def measure_shape(run: Run, name: str, clusters: dict[str, Servers], results: Results) -> None:
     shape = SHAPES[name]
-    # A long queue takes seconds to fill, so it gets the time of all rounds in one.
-    rounds, seconds = (1, run.rounds * run.seconds) if shape.clients >= 1000 else (run.rounds, run.seconds)
-    for turn in range(rounds):
+    # A long queue takes seconds to fill, so one round gets the time of all.
+    is_long = shape.clients >= 1000
+    seconds = run.rounds * run.seconds if is_long else run.seconds
+    for turn in range(run.rounds):
         for system, cluster in clusters.items():
-            if not takes_part(system, shape):
+            # The comparison with the release can fail the run. It needs all rounds, because a machine's speed drifts.
+            is_judged = system in (*PLACEMENTS["acquire"], "released")
+            if not takes_part(system, shape) or (is_long and turn and not is_judged):
                 continue
             try:
                 one = sample(run, system, cluster, shape, turn, seconds)
