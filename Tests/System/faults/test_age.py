@@ -248,7 +248,9 @@ def test_a_full_node_forgets_old_names_and_frees_their_memory(programs, stack):
     step, sizes = most // 100, []
     for first in range(0, 4 * most, step):
         use_once(nodes, range(first, first + step))
-        assert nodes.total([1], "latchd_latches ") == min(first + step, most)
+        # The metrics can be 200 ms old.
+        count = min(first + step, most)
+        until(f"{count} latches", PATIENCE, lambda count=count: nodes.total([1], "latchd_latches ") == count)
         sizes += nodes.megabytes(OWN)
     full = sizes[most // step:]
     print("\nMB of the full node:", *map(round, thirds(full)))
