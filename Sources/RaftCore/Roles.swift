@@ -130,8 +130,8 @@ extension Raft {
                 &+ stallAllowance(at: contact))
     }
 
-    /// Whether this leader hears no majority, and an overdue commit may keep it in office. Another
-    /// leader may commit meanwhile.
+    /// Whether this leader has heard no majority for the shortest election timeout. Another leader
+    /// may commit meanwhile.
     package func isLeadingUnheard(at moment: Instant) -> Bool {
         let timeouts: ClosedRange<UInt64> = settings.electionTimeoutMilliseconds
         let isAnySilent: Bool = followers.indices.contains {
@@ -139,10 +139,7 @@ extension Raft {
         }
         guard isAnySilent else { return false }
         let heard: UInt64 = majorityValue(own: moment.milliseconds) { $0.lastHeard.milliseconds }
-        // A deadline keeps its allowance, although the commit may have come since.
-        let isExtended: Bool = leadership.quorumDeadline.milliseconds > heard &+ timeouts.upperBound
         return heard &+ timeouts.lowerBound <= moment.milliseconds
-            && (isExtended || stallAllowance(at: moment) > 0)
     }
 
     mutating func noteHeard(from server: ServerID) {
