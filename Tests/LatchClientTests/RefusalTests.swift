@@ -25,6 +25,8 @@ struct RefusalTests {
             (.limit, .overloaded), (.outcomeUnknown, .outcomeUnknown), (.invalid, .invalidArgument),
             (.tokenMoved, .tokenMoved), (.noSuchParticipant, .notFound), (.noSuchLatch, .notFound),
             (.denied, .denied), (.gap, .refused), (.other("later"), .refused),
+            (.alreadyAcknowledged, .refused), (.otherCluster, .refused), (.rulesMoved, .refused),
+            (.upgradeNeeded, .refused), (.slotsMismatch, .refused), (.paused, .refused),
         ]
         for (reason, code) in codes { #expect(reason.code == code) }
     }
