@@ -41,7 +41,7 @@ extension Simulation {
         guard let patience = call.patience(at: call.applied), call.process.stops == 0,
             !options.hasSmallTurns
         else { return }
-        // The node collects keep-alives first, and looks at them every 50 ms.
+        // The node collects keep-alives first, and looks at them every 20 ms.
         let delay: UInt64 = collectingMilliseconds(of: call) + 110
         after((patience + delay) * 106 / 100, ifUndisturbed: call.process) {
             call.expect(
@@ -54,6 +54,7 @@ extension Simulation {
     /// The longest time for which a node lets a keep-alive wait for others: a thirtieth of the TTL.
     private func collectingMilliseconds(of call: GivenCall) -> UInt64 {
         guard case .request(.renew(let renewal)) = call.purpose else { return 0 }
+        // The node may apply the opening of an unknown session before it takes the call.
         let ttl: UInt64 = call.log[call.applied].sessions[renewal.session]?.timeout ?? .max
         let bounds: ClosedRange<UInt64> = options.renewalDelayMilliseconds
         return min(max(ttl / 30, bounds.lowerBound), bounds.upperBound)
