@@ -177,14 +177,14 @@ def limit(in_flight: int, seconds: float) -> float:
 
 def measure_shape(run: Run, name: str, clusters: dict[str, Servers], results: Results) -> None:
     shape = SHAPES[name]
-    # A long queue takes seconds to fill, so one round gets the time of all.
+    # A long queue takes seconds to fill, so its rounds are longer. Only systems that can fail the run repeat them.
     is_long = shape.clients >= 1000
     seconds = run.rounds * run.seconds if is_long else run.seconds
+    judged = (*PLACEMENTS["acquire"], "released") if "released" in clusters else ()
     for turn in range(run.rounds):
+        systems = [one for one in run.systems if takes_part(one, shape) and (not is_long or turn == 0 or one in judged)]
         for system, cluster in clusters.items():
-            # The comparison with the release can fail the run. It needs all rounds, because a machine's speed drifts.
-            is_judged = system in (*PLACEMENTS["acquire"], "released")
-            if not takes_part(system, shape) or (is_long and turn and not is_judged):
+            if system not in systems:
                 continue
             try:
                 one = sample(run, system, cluster, shape, turn, seconds)
@@ -195,7 +195,7 @@ def measure_shape(run: Run, name: str, clusters: dict[str, Servers], results: Re
             progress(
                 f"{shape.title}, {SYSTEMS[system]}: {rate_cell([one])} cycles/s; µs a cycle: "
                 f"servers {figure(one.servers)}, load {figure(one.load)}")
-        if "limit" in run.systems and takes_part("limit", shape):
+        if "limit" in systems:
             results.samples.setdefault((name, "limit"), []).append(limit_of(shape, min(run.seconds, 2)))
 
 
