@@ -265,6 +265,7 @@ def test_a_node_uses_the_memory_of_a_replaced_state_again(programs, stack):
     nodes = stack.enter_context(Latchd(programs, settings=f"{CALM_RAFT}snapshot: {{every_entries: 100, keep_entries: 10}}\n"))
     use_once(nodes, range(20_000))
     leader, sizes = nodes.await_leader(), []
+    until("the latches in the metrics", PATIENCE, lambda: nodes.total([leader], "latchd_latches ") == 20_000)
     # `read` asks the first node first.
     late = max(set(nodes.ids) - {leader})
     for _ in range(9):

@@ -95,4 +95,4 @@ class MixedCluster(Latchd):
             until("a snapshot on both other nodes", PATIENCE, lambda before=before: min(snapshots()) > before)
         self.resume(to)
         self.agree()
-        expect(f"node {to} has installed a snapshot", self.metric(to, "latchd_snapshots_installed_total"))
+        until(f"an installed snapshot on node {to}", PATIENCE, lambda: self.metric(to, "latchd_snapshots_installed_total"))
