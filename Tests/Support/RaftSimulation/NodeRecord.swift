@@ -133,15 +133,17 @@ final class NodeRecord: @unchecked Sendable {
     var mayOweGrace: Bool = false
     /// Whether it certainly knew that, and has appended no command since.
     var owesGrace: Bool = false
-    private var uncommitted: [(first: LogIndex, last: LogIndex, at: UInt64)] = []
+    private var uncommitted: [(first: LogIndex, last: LogIndex, at: UInt64, turnBefore: UInt64)] =
+        []
     /// The longest time from the arrival of an entry to the commit of its index.
     private(set) var slowestCommit: UInt64 = 0
 
     /// The most that an overdue commit adds to an election timeout, and the end of such a timeout.
     private(set) var allowance: (milliseconds: UInt64, until: UInt64) = (0, 0)
 
+    /// A node counts a wait from its last turn without one.
     func longestCommitWait(at clock: UInt64) -> UInt64 {
-        max(slowestCommit, clock - (uncommitted.first?.at ?? clock))
+        max(slowestCommit, clock - (uncommitted.first?.turnBefore ?? clock))
     }
 
     func noteStall(at clock: UInt64, timeout: UInt64) {
@@ -156,7 +158,7 @@ final class NodeRecord: @unchecked Sendable {
 
     func noteLog(appended entries: [Entry], committed: LogIndex, at clock: UInt64) {
         if let first = entries.first, let last = entries.last {
-            uncommitted.append((first.index, last.index, clock))
+            uncommitted.append((first.index, last.index, clock, turnedAt))
         }
         guard let oldest = uncommitted.first(where: { $0.first <= committed }) else { return }
         slowestCommit = max(slowestCommit, clock - oldest.at)
