@@ -134,6 +134,7 @@ extension Raft {
     /// may commit meanwhile.
     package func isLeadingUnheard(at moment: Instant) -> Bool {
         let timeouts: ClosedRange<UInt64> = settings.electionTimeoutMilliseconds
+        // Each turn asks, and this is cheaper than the majority's value.
         let isAnySilent: Bool = followers.indices.contains {
             followers[$0].lastHeard.milliseconds &+ timeouts.lowerBound <= moment.milliseconds
         }

@@ -14,6 +14,17 @@ struct CheckQuorumTests {
         #expect(server.raft.leader == nil)
     }
 
+    @Test("a leader is unheard from the shortest election timeout on, until a majority answers")
+    func unheardLeader() throws {
+        var server = try TestServer.servingLeader()
+        for silence in stride(from: 50, through: 550, by: 50) {
+            server.wait(milliseconds: 50)
+            #expect(server.raft.isLeadingUnheard(at: server.now) == (silence >= 300))
+        }
+        server.acknowledge(through: 1, from: TestServer.three)
+        #expect(!server.raft.isLeadingUnheard(at: server.now))
+    }
+
     @Test("a leader that hears a majority stays")
     func connectedLeader() throws {
         var server = try TestServer.servingLeader()
