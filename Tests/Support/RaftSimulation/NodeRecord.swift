@@ -141,7 +141,7 @@ final class NodeRecord: @unchecked Sendable {
     /// The most that an overdue commit adds to an election timeout, and the end of such a timeout.
     private(set) var allowance: (milliseconds: UInt64, until: UInt64) = (0, 0)
 
-    /// A node counts a wait from its last turn without one.
+    /// A node may count a wait from the turn before the entry, as for a change of members.
     func longestCommitWait(at clock: UInt64) -> UInt64 {
         max(slowestCommit, clock - (uncommitted.first?.turnBefore ?? clock))
     }
