@@ -22,7 +22,8 @@ CLIENTS = 1000
 PERIODS = 6
 # The clients that arrive in one period. The next ones wait until these hold.
 ARRIVALS = 100
-# Java compares its endpoints after so many seconds. A client that has changed its node at the start dials once more then.
+# Java compares its endpoints after so many seconds. A client that has lost a race at the start returns to the leader in
+# the first comparison, and dials it in the second.
 COMPARISON = 25
 # More clients would wait for each other in one interpreter of Python.
 IN_A_PROCESS = 50
@@ -124,7 +125,7 @@ def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
     for first in range(0, len(holders), ARRIVALS):
         start(stage, holders[first:first + ARRIVALS], period)
     # Each client has renewed, and has all its connections, before the count begins.
-    time.sleep(max(2 * period, COMPARISON + period))
+    time.sleep(2 * COMPARISON + period)
     expect_health(stage, holders)
     stage.begin("all hold")
     links_lost = stage.nodes.total(stage.nodes.ids, "latchd_peer_links_lost_total")
@@ -140,7 +141,7 @@ def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
         calls_due = pollers * seconds / period
         streams += max(0, calls - math.ceil(LIMITS[healthy][0] * calls_due))
         if renewals > most_renewals * due or max(streams, dials) > most_tries * due:
-            failures.append(f"the {phase.__name__} cluster gets too much")
+            failures.append(f"the {phase.__name__} cluster gets too much: {due=} {renewals=} {streams=} {dials=}")
         if renewals < due / 2 or calls < calls_due / 2:
             failures.append(f"the {phase.__name__} cluster has counted too few renewals")
         # A loss may come late, and the clients forget the slow round trips.
