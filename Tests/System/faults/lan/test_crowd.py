@@ -143,7 +143,7 @@ def test_a_crowd_keeps_its_latches_and_adds_little_load(new_stage, way):
         if renewals > most_renewals * due or max(streams, dials) > most_tries * due:
             failures.append(f"the {phase.__name__} cluster gets too much: {due=} {renewals=} {streams=} {dials=}")
         if renewals < due / 2 or calls < calls_due / 2:
-            failures.append(f"the {phase.__name__} cluster has counted too few renewals")
+            failures.append(f"the {phase.__name__} cluster has counted too few renewals: {due=} {renewals=} {calls=}")
         # A loss may come late, and the clients forget the slow round trips.
         time.sleep(0 if phase in (healthy, paused) else stage.ttl)
         stage.phases.append([f"{way}, {phase.__name__}", due, renewals, streams, dials, sum(job.has_failed for job in holders)])
