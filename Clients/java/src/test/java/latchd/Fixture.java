@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
 import java.util.concurrent.Callable;
@@ -116,8 +117,13 @@ abstract class Fixture {
         pass(Clock.now());
         lease.renewSoon();
         until(() -> lease.deadline() > before);
-        // The race ends a moment later, and frees its connection.
-        until(() -> lease.client.routes.idle(null, one -> one.lane == Routes.Lane.RENEWAL).isPresent());
+        // The race ends a moment later. The renewals keep no route if another call has moved the lanes meanwhile.
+        until(() -> {
+            List<Route.Call> owners = new ArrayList<>();
+            // This sees all routes, and closes none.
+            lease.client.routes.close(one -> !owners.add(one.owner));
+            return owners.stream().noneMatch(call -> call != null && "Renew".equals(call.method()));
+        });
     }
 
     boolean isLogged(String text) {
