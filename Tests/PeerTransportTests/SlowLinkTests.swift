@@ -183,7 +183,8 @@ private final class Delay: ChannelInboundHandler, Sendable {
     static func relay(from port: Int, to target: Int, by line: Line) async throws
         -> any Channel
     {
-        try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+        // One loop notes the connections in the order of their arrival.
+        try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton.next())
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelInitializer { near in
                 line.accepted.withLock { $0.append(near) }
