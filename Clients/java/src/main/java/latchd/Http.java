@@ -28,7 +28,7 @@ final class Http {
      * So many handshakes of renewals compute at a time, and as many others. Dozens would all end late, and take the
      * processor from the answers that make them needless. One would get too little of it beside a busy program.
      */
-    private static final int WIDTH = Math.max(4, Runtime.getRuntime().availableProcessors());
+    static final int WIDTH = Math.max(4, Runtime.getRuntime().availableProcessors());
     static final Semaphore RENEWALS = new Semaphore(WIDTH, true);
     static final Semaphore OTHERS = new Semaphore(WIDTH, true);
 
@@ -51,6 +51,8 @@ final class Http {
             };
         }
     };
+    /** Whether the handshake waits at its gate. */
+    volatile boolean isQueued;
     private Socket stream = socket;
     private InputStream input;
     private boolean isSent;
@@ -78,7 +80,9 @@ final class Http {
     }
 
     private void enter(Semaphore gate) throws IOException {
+        isQueued = true;
         gate.acquireUninterruptibly();
+        isQueued = false;
         held = gate;
         if (socket.isClosed()) {
             throw new SocketException("Socket closed");

@@ -128,6 +128,10 @@ final class Route {
         return new LatchException(kind, reason, address + ": " + message, 0);
     }
 
+    boolean isQueued() {
+        return http.isQueued;
+    }
+
     boolean isIdle() {
         return owner == null && !isBusy;
     }

@@ -60,6 +60,11 @@ class Tries {
         return true;
     }
 
+    /** Whether a handshake of this call waits at its gate. A further one would only wait behind it. */
+    final boolean isQueued() {
+        return open.keySet().stream().anyMatch(Route::isQueued);
+    }
+
     /** Throws if the answer is no longer needed. */
     void checkWanted() {
         routes.threads.checkOpen();
@@ -119,7 +124,7 @@ class Tries {
             start(List.of(standing));
             standingTry = tries;
         } else if (Clock.now() >= nextTry && Clock.now() >= nextTry + allowance()
-            && (lane == Lane.RENEWAL || routes.takeTurn())) {
+            && (lane == Lane.RENEWAL || !isQueued() && routes.takeTurn())) {
             start(elsewhere());
         } else if (wantsOpenRoute) {
             routes.idle(call, one -> one.lane != null).ifPresent(route -> {

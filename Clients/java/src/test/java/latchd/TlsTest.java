@@ -150,4 +150,43 @@ class TlsTest extends Fixture {
             }
         }
     }
+
+    @Test
+    void aCallDialsBesideASilentNodeButNotBehindItsOwnHandshake() throws Exception {
+        prepare();
+        Semaphore rounds = new Semaphore(0);
+        try (ServerSocket silent = new ServerSocket(0, 9, InetAddress.getLoopbackAddress())) {
+            Routes routes = new Routes(List.of("127.0.0.1:" + silent.getLocalPort()), new Tls(folder.resolve("app")),
+                null, client.threads);
+            Tries tries = new Tries(routes, Lane.CALL, new Route.Call("Identify", new Json(), "")) {
+                @Override
+                long gap(int number) {
+                    return number == 1 ? 0 : Clock.NEVER;
+                }
+
+                @Override
+                void checkWanted() {
+                    rounds.acquireUninterruptibly();
+                }
+            };
+            Job<Route.Reply> call = spawn(() -> tries.run(Clock.NEVER));
+            Http.OTHERS.acquire(Http.WIDTH);
+            try {
+                rounds.release();
+                until(() -> rounds.availablePermits() == 0 && rounds.hasQueuedThreads() && tries.isQueued());
+                rounds.release(2);
+                until(() -> rounds.availablePermits() == 0 && rounds.hasQueuedThreads());
+                assertEquals(1, routes.load(Lane.CALL) + routes.load(null));
+            } finally {
+                Http.OTHERS.release(Http.WIDTH);
+                rounds.release(1_000_000);
+            }
+            try (Socket first = silent.accept(); Socket second = silent.accept()) {
+                assertEquals(22, first.getInputStream().read());
+                assertEquals(22, second.getInputStream().read());
+                call.thread().interrupt();
+                call.thread().join();
+            }
+        }
+    }
 }
