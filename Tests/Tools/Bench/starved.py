@@ -19,7 +19,7 @@ from run import Run, figure, progress, running, table
 from takeover import GO_WORKER
 
 LIBRARIES = {"swift": "Swift", "asyncio": "Python", "go": "Go", "java": "Java"}
-SHARES = (1, 0.05, 0.02, 0.01)
+SHARES = (1, 0.1, 0.05, 0.02, 0.01)
 CLIENTS, TTL = 50, 10
 PERIOD = TTL / 3
 # The seconds of CPU that a worker can save up. With less, it would spend its share on the signals.
@@ -59,15 +59,16 @@ def row(nodes: Latchd, kind: str, share: float) -> list[str]:
         time.sleep(PERIOD / CLIENTS)
         worker.says(job, "held")
     time.sleep(2 * PERIOD)
-    ration, due = Ration(pid, share), CLIENTS * TTL / PERIOD
-    for frozen in ((), nodes.ids, ()):
-        dialled, used = dials(), cpu_seconds(pid)
+    ration = Ration(pid, share)
+    # The last phase includes two of a client's periodic comparisons of the endpoints.
+    for frozen, seconds in (((), TTL), (nodes.ids, TTL), ((), 60)):
+        dialled, used, due = dials(), cpu_seconds(pid), CLIENTS * seconds / PERIOD
         for node in frozen:
             nodes.freeze(node)
         ration.enforce(PERIOD)
         for node in frozen:
             nodes.thaw(node)
-        ration.enforce(TTL - PERIOD)
+        ration.enforce(seconds - PERIOD)
         lost = sum(not worker.events(job).empty() for job in jobs)
         cells.append(f"{figure((dials() - dialled) / due, 2)}/{figure(1000 * (cpu_seconds(pid) - used) / due, 2)}/{lost}")
     worker.process.kill()
@@ -84,7 +85,7 @@ def measure(run: Run) -> None:
     with ExitStack() as stack:
         loads = [stack.enter_context(running([*alone, kind])) for kind in LIBRARIES]
         table(f"{CLIENTS} starved clients: new connections/ms of CPU for each due renewal/losses so far",
-              ["Library", "of a core", "healthy", "nodes pause", "afterwards"],
+              ["Library", "of a core", "healthy", "nodes pause", "the next minute"],
               [cells for load in loads for cells in load.read()["rows"]])
 
 
