@@ -5,7 +5,7 @@ and the alerts on leaders, quorum and nodes must fire when nodes are killed, and
 The alert on jobs must fire once for each violation, stay while nodes are killed, and end with the violation.
 Only in a copy, scrapes come every second and `for` is short.
 """
-import json, re, subprocess, urllib.parse
+import json, re, subprocess, time, urllib.parse
 
 import pytest
 from harness import ROOT, Latchd, expect, get, must, until
@@ -175,6 +175,9 @@ def test_alerts_fire_and_end_while_nodes_are_killed(cluster, prometheus):
         cluster.start(n)
     ends("LatchdNoLeader", "LatchdNoQuorum", "LatchdNodeNotReady", "LatchdNodeDown")
     for _ in range(5):
+        # A node's count ends with its process, so Prometheus must read it before the next kill.
+        fresh = f"timestamp(latchd_raft_leader_changes_total) > {time.time()}"
+        until("a scrape of each node", 20, lambda fresh=fresh: len(prometheus.values(fresh)) == 3)
         gone = until("a leader", 20, cluster.leader)
         cluster.kill(gone)
         until("the next leader", 20, lambda: cluster.leader() not in (0, gone))
