@@ -31,7 +31,8 @@ extension ServiceCall {
             read.isMessage = true
             let key = ParticipantKey(lease: request.leaseID, requestID: request.requestID)
             if key.owner != 0, key.requestID != 0, let status = UInt8(exactly: request.exitStatus) {
-                read.ask(.release(key, exitStatus: request.hasExitStatus ? status : nil))
+                let status = request.hasExitStatus ? status : nil
+                read.ask(.release(key, exitStatus: status, isAbandoned: request.abandoned))
             }
         }
         if isAcquire, let request = try message(Latchd_V1_AcquireRequest.self, bytes) {
