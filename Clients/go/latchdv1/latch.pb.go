@@ -143,7 +143,7 @@ const (
 	AcquireState_ACQUIRE_STATE_HOLDING AcquireState = 2
 	// Another participant held the latch for all of `wait_ms`. Nothing is left to release.
 	AcquireState_ACQUIRE_STATE_BUSY AcquireState = 3
-	// The participant is not in the latch, and this request_id is used up. Nothing is left to release.
+	// The place is gone, and this request_id is used up. Call Release when no work runs: a preempted grant waits for it.
 	AcquireState_ACQUIRE_STATE_OUT AcquireState = 4
 	// A term began less than `min_interval_ms` ago. Nothing is left to release.
 	AcquireState_ACQUIRE_STATE_SKIPPED AcquireState = 5

@@ -131,7 +131,7 @@ package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseI
   /// Another participant held the latch for all of `wait_ms`. Nothing is left to release.
   case busy // = 3
 
-  /// The participant is not in the latch, and this request_id is used up. Nothing is left to release.
+  /// The place is gone, and this request_id is used up. Call Release when no work runs: a preempted grant waits for it.
   case out // = 4
 
   /// A term began less than `min_interval_ms` ago. Nothing is left to release.

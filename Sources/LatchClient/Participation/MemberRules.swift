@@ -33,7 +33,7 @@ package struct MemberRules: Sendable {
     private var isGroup: Bool { request.mode.isGroup }
 
     var request: ParticipationRequest
-    /// Whether its Release closes a session. That is needed even after the loss of its place.
+    /// Whether its Release closes a session.
     private let isOfSession: Bool
     package var tracker: ParticipantTracker
     package var report: ParticipationReport
@@ -92,21 +92,21 @@ package struct MemberRules: Sendable {
         guard release == nil else { return [] }
         let place: ParticipantTracker.Place
         switch answer {
+        // A withdrawn grant is reported as out, but keeps the latch until its Release.
         case .place(.out) where !isPlaced && !isOfSession:
-            (isUsedUp, release) = (true, isGroup ? .due : .needless)
+            (isUsedUp, release) = (true, .due)
             return []
         case .place(let reported): place = reported
         case .busy:
             // The participant itself has set the limit of its wait.
-            (report.isBusy, place) = (true, .out(.resigned))
+            (report.isBusy, place, release) = (true, .out(.resigned), .needless)
         case .skipped(let since):
             let failure: LatchError =
                 earlier.mayHaveBegun(since, before: now)
                 ? .unseenTerm(request) : .skipped(request, sinceLastTerm: since)
-            (report.failure, place) = (failure, .out(.failed(failure.message)))
+            (report.failure, place, release) = (failure, .out(.failed(failure.message)), .needless)
         }
         let isOut: Bool = if case .out = place { true } else { false }
-        if isOut, !isOfSession, !isGroup || report.isBusy { release = .needless }
         if !isPlaced { waitEnd = request.waitsUntil.map { max($0, now) + waitDelay } }
         isPlaced = true
         guard isOut || index >= tracker.placeIndex else { return [] }

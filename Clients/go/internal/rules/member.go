@@ -41,7 +41,7 @@ func (s State) or(other State) State {
 	return s
 }
 
-// isGone reports whether the cluster has no such participant after this cause.
+// isGone reports whether the cluster has no such participant after a loss with this cause.
 func (s State) isGone() bool { return s == Evicted || s == Deleted }
 
 // A Member is one place in a latch, with at most one grant. A group is one member with several
@@ -193,13 +193,13 @@ func (m *Member) Place(now Instant, ticket Ticket, place Place) {
 	case place.State == Busy || place.State == Skipped:
 		m.vanish(place.State)
 	case place.State == Out && !m.isPlaced:
-		m.putOut(UsedUp)
+		m.withdraw(UsedUp)
 	case place.State == Out && place.Cause.isGone():
-		m.putOut(place.Cause)
+		m.withdraw(place.Cause)
 	case place.State == Out && m.doubt == Denied:
-		m.putOut(Denied)
+		m.withdraw(Denied)
 	case place.State == Out:
-		m.putOut(Ended)
+		m.withdraw(Ended)
 	case place.Index >= m.index:
 		m.stand(ticket, place)
 	}
@@ -291,21 +291,12 @@ func (m *Member) lose(loss Loss) {
 	}
 }
 
-// withdraw ends a member that the cluster keeps until its Release.
+// withdraw ends a member that the cluster may keep until its Release, even if it has answered Out.
 func (m *Member) withdraw(why State) {
 	if m.HasBegun {
 		m.endUnderWork(why)
 	} else {
 		m.leave(why)
-	}
-}
-
-// putOut applies Out. The other latches of a group are only withdrawn, so it needs its Release.
-func (m *Member) putOut(why State) {
-	if m.isGroup() {
-		m.withdraw(why)
-	} else {
-		m.vanish(why)
 	}
 }
 

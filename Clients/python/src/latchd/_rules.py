@@ -19,7 +19,7 @@ _CAPACITY = 50_000
 # These failures promise that the request had no effect.
 _NOTHING_DONE = ("no-leader", "overloaded", "other-cluster")
 DRAIN_ENDS = {"hand-over": "handed-over", "eviction": "evicted", "preemption": "preempted"}
-# After these the cluster has no such participant.
+# After a loss with these causes the cluster has no such participant.
 _GONE = ("evicted", "deleted")
 
 
@@ -186,7 +186,8 @@ class LeaseRules:
             return self._end(member, place.state, is_gone=True)
         if place.state == "out":
             reason = place.cause if place.cause in _GONE else "denied" if member.doubt == "denied" else "ended"
-            return self._put_out(member, reason if member.is_placed else "used-up", is_gone=True)
+            # A withdrawn grant is reported as out, but keeps the latch until its release.
+            return self._put_out(member, reason if member.is_placed else "used-up")
         if place.log_index < member.index:
             return
         if not member.is_placed:
@@ -238,7 +239,7 @@ class LeaseRules:
         else:
             self._free(member)
 
-    def _put_out(self, member: Member, reason: str, is_gone: bool) -> None:
+    def _put_out(self, member: Member, reason: str, is_gone: bool = False) -> None:
         """The other latches of a group are only withdrawn, so it always needs its release."""
         self._end(member, reason, is_working=member.has_begun, is_gone=is_gone and not member.is_group)
 
@@ -300,7 +301,7 @@ class LeaseRules:
                     self.changed.append(member)
                 # A group that still waits has no work, so it gives way at once.
                 if member.is_group and member.is_placed and not member.has_begun and drain.kind in DRAIN_ENDS:
-                    self._put_out(member, DRAIN_ENDS[drain.kind], is_gone=False)
+                    self._put_out(member, DRAIN_ENDS[drain.kind])
         unknown = count - self.known_losses
         if unknown <= 0:
             return
@@ -331,7 +332,7 @@ class LeaseRules:
 
     def _lose(self, member: Member, loss: Loss) -> None:
         if loss.cause == "expired" and member.drains.get(member.drain_key(loss.token)) == "preemption":
-            self._put_out(member, "preempted", is_gone=False)
+            self._put_out(member, "preempted")
         elif loss.cause == "handed-over" and not member.is_group:
             member.passed_on = max(member.passed_on, loss.token)
             if member.token <= loss.token:

@@ -205,8 +205,13 @@ class World:
                     raise Violation(f"{who} believes {member}, but the cluster has {cluster.place(who)} until {end}")
             if member["release"] and member["state"] in VALID:
                 raise Violation(f"{who} is released under its work")
-            if member["release"] and who in self.working and cluster.sizes[who] > 1 and self.now < self.working[who]:
-                raise Violation(f"the group {who} is released while its work may run")
+            is_kept = cluster.sizes[who] > 1 or (who in cluster.withdrawn and member["state"] != "handed-over")
+            if member["release"] and who in self.working and is_kept and self.now < self.working[who]:
+                raise Violation(f"{who} is released while its work may run")
+            # The cluster itself ends the grant of a client that has lost its right.
+            owes = member["state"] not in (*VALID, "waiting", "pending", "denied") and self.state["lease"] != "over"
+            if owes and who in cluster.tokens and who not in self.working and not member["release"]:
+                raise Violation(f"{who} is {member}, and leaves its place in the cluster behind")
             if member["state"] in VALID:
                 self.working[who] = member["deadline"]
 

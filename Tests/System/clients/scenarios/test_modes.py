@@ -6,6 +6,7 @@ import pathlib
 import grpc
 import pytest
 from harness import PATIENCE, expect
+from harness.relay import Relay
 from harness.scripted import holding, refuse, wire
 from latchd.v1 import latch_pb2_grpc
 
@@ -133,6 +134,32 @@ def test_forced_drains(stage):
         team.expect("high", "draining")
         drain(tokens, 1)
     team.lost("high", "evicted")
+
+
+@pytest.mark.full
+def test_unseen_grant_is_preempted(stage):
+    """A waiter gets the latch and loses it while it is cut off. Its release frees the latch long before the TTL."""
+    relay = Relay([int(address.rpartition(":")[2]) for address in stage.nodes.addresses.values()])
+    stage.stack.callback(relay.close)
+    team, far = stage.team(), stage.team(relay.endpoints)
+    team.take("a", ttl=TTL)
+    tokens = team.held("a")
+    far.send(f"elect b @ {TTL * 1000} priority=-1")
+    stage.queue_is(team, "a", "b")
+    relay.cut()
+    team.release("a")
+    team.take("high", ttl=TTL, options="priority=1 preempt=1")
+    stage.queue_is(team, "b", "high")
+    # Drains run out in the order of their deadlines, so a later one shows that this one is over.
+    team.take("witness", latch="@-2", ttl=TTL, options="priority=-1")
+    team.held("witness")
+    team.take("rival", latch="@-2", ttl=TTL, options="priority=1 preempt=200")
+    team.expect("witness", "draining")
+    team.lost("witness", "preempted")
+    relay.heal()
+    tokens = team.held("high", above=tokens)
+    team.release("high")
+    far.held("b", above=tokens)
 
 
 @pytest.mark.full

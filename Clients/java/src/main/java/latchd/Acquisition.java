@@ -160,12 +160,8 @@ final class Acquisition implements AutoCloseable {
             }
             case "ACQUIRE_STATE_OUT" -> {
                 inDoubt = true;
-                // A group that has lost one latch keeps the others until its release.
-                if (request.names().size() > 1) {
-                    close();
-                } else {
-                    forget();
-                }
+                // A withdrawn grant is reported as out, but keeps the latch until its release.
+                close();
                 pause("CAUSE_EVICTED".equals(answer.text("cause")) ? 2500 : 0);
                 if (queued != null && Clock.now() >= limit && interval == 0) {
                     throw busy(queued);
