@@ -173,9 +173,11 @@ struct Hold: AsyncParsableCommand {
         say("LOST: \(reason)", ["event": "lost", "reason": "\(reason)"])
         // The loss comes a little before the deadline. Readers may work until the deadline.
         let deadline = hold.deadline
+        // A preemption whose drain was never reported looks like an eviction of a withdrawn grant.
+        let isPreempted: Bool = reason == .preempted || reason == .evicted && hold.lacksRight
         if reason == .deadlinePassed {
             try? await Task.sleep(until: min(deadline, .now + .milliseconds(250)))
-        } else if grant != nil, reason == .preempted || !modes.also.isEmpty {
+        } else if grant != nil, isPreempted || !modes.also.isEmpty {
             // The cluster keeps these latches closed until the release, to prevent an overlap.
             try await interrupts.run { try? await Task.sleep(until: deadline) }
             try await keepPromises(of: site, hold, interrupts)

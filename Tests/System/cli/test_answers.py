@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from harness import PATIENCE, free_ports, until
+from harness import PATIENCE, free_ports, get, until
 from harness.scripted import refuse
 from latchd.v1 import cluster_pb2, latch_pb2
 
@@ -188,6 +188,21 @@ def test_a_holder_stays_without_its_value(stage, proxy, verb, rest):
     stage.start(f"{proxy.latchctl} {verb} mute-{verb} --participant mute --publish here --ttl 1h {rest} 2> errors")
     await_text(stage, "errors", "The value was not published")
     assert state(stage, f"mute-{verb}")["holder"] == "mute"
+
+
+def test_a_site_keeps_its_promise_if_it_never_hears_of_the_preemptor(stage, proxy):
+    proxy.stall("WatchLease")
+    proxy.after["KeepAlive"] = lambda answer: [lease.ClearField("drains") for lease in answer.leases]
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    stage.start(f"{proxy.latchctl} hold unwarned --ttl 4s --http {address}")
+
+    def promise():
+        asked, (status, body) = time.monotonic(), get(f"http://{address}/leader")
+        return status == 200 and asked + json.loads(body)["remaining_ms"] / 1000
+
+    promised = until("a promise", PATIENCE, promise)
+    stage.type("latchctl run --quiet --priority 1 --preempt --drain 1ms unwarned -- true")
+    assert time.monotonic() >= promised
 
 
 def test_a_command_may_end_before_its_value_is_published(stage, proxy):
