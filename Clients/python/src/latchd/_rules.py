@@ -239,9 +239,9 @@ class LeaseRules:
         else:
             self._free(member)
 
-    def _put_out(self, member: Member, reason: str, is_gone: bool = False) -> None:
-        """The other latches of a group are only withdrawn, so it always needs its release."""
-        self._end(member, reason, is_working=member.has_begun, is_gone=is_gone and not member.is_group)
+    def _put_out(self, member: Member, reason: str) -> None:
+        """Ends a member that the cluster may keep until its release."""
+        self._end(member, reason, is_working=member.has_begun)
 
     def _free(self, member: Member) -> None:
         if member.number in self.members and not member.must_release:
@@ -341,8 +341,8 @@ class LeaseRules:
             self._doubt(member, "denied")
         else:
             reason = "denied" if loss.cause == "expired" else loss.cause or "ended"
-            # An unknown cause may have left the latch with its holder.
-            self._put_out(member, reason, is_gone=reason in _GONE)
+            # An unknown cause may have left the latch with its holder. The other latches of a group are only withdrawn.
+            self._end(member, reason, is_working=member.has_begun, is_gone=reason in _GONE and not member.is_group)
 
     def shows(self, now: float, member: Member, token: int, index: int, cause: str) -> None:
         """Applies the token in the renewal of a session, which stands in for a lease at cluster version 1."""
