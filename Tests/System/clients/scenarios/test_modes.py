@@ -139,7 +139,7 @@ def test_forced_drains(stage):
 @pytest.mark.full
 def test_unseen_grant_is_preempted(stage):
     """A waiter gets the latch and loses it while it is cut off. Its release frees the latch long before the TTL."""
-    relay = Relay([int(address.rpartition(":")[2]) for address in stage.nodes.addresses.values()])
+    relay = Relay(stage.nodes.client.values())
     stage.stack.callback(relay.close)
     team, far = stage.team(), stage.team(relay.endpoints)
     team.take("a", ttl=TTL)
