@@ -48,9 +48,10 @@ def at_once(count, work):
 def make_history(s):
     """Other keys change more often than latchd remembers. etcd forgets nothing unless it is told to."""
     lease = s.ask("LeaseGrant", TTL=600).ID
-    # Large events fill the history with the least work.
-    puts = [put(b"other/%d" % number, lease, bytes(1024)) for number in range(100)]
-    first, *_ = [s.ask("Txn", success=puts).header.revision for _ in range(24)]
+    # Large events fill the history with the least work. A starved debug node would apply a large Txn for longer than
+    # the election timeout.
+    puts = [put(b"other/%d" % number, lease, bytes(1024)) for number in range(10)]
+    first, *_ = [s.ask("Txn", success=puts).header.revision for _ in range(240)]
     if s.server.is_latchd:
         at_once(SNAPSHOT_ENTRIES, lambda: s.ask("Put", key=b"other/0", lease=lease))
         watch = s.clients[s.others[0], ()].watch(**under(b"other/"), start_revision=first)
@@ -185,7 +186,7 @@ class NotSetUp(Exception):
 
 
 def play(system, programs, one, seed):
-    """Returns the violations and the story. The seed decides the victim, the order of the clients, and TLS."""
+    """Returns the violations, and the story with the nodes' logs."""
     chance = random.Random(f"{one.run.__name__} {seed}")
     server = Server(system, programs, secure=chance.random() < 0.5, has_links=one.has_links)
     if server.is_latchd:
@@ -207,7 +208,7 @@ def play(system, programs, one, seed):
             error.add_note(f"The story:\n{s.story()}\n{server.last_lines()}")
             raise
         story = s.story()
-        return story.violations(), story
+        return story.violations(), f"{story}\n{server.last_lines()}"
 
 
 def report(violations, story):
