@@ -101,7 +101,6 @@ package final class GRPCServer: Sendable {
         return ServerBootstrap(group: group)
             // The system drops further clients of a flood, and they try again only after a second.
             .serverChannelOption(.backlog, value: 4096)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.maxMessagesPerRead, value: 16)
             // One read per turn of the loop: the server writes the answers of a burst before it
             // reads again, and an idle connection needs no extra read that returns nothing.

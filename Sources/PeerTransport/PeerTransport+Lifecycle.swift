@@ -74,7 +74,6 @@ extension PeerTransport {
     private func listen() async throws -> any Channel {
         try await ServerBootstrap(group: loop)
             .serverChannelOption(.backlog, value: 128)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             // Accept only a few connections per turn, so that a flood of them does not delay the
             // established links (N17).
             .serverChannelOption(.maxMessagesPerRead, value: 4)

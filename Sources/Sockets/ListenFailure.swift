@@ -60,7 +60,9 @@ extension ServerBootstrap {
                         AcceptPause(onFailure: onAcceptFailure))
                 }
             }
-            return try await bootstrap.bind(to: address).get()
+            // The closed connections of an earlier server would keep its port for a minute.
+            return try await bootstrap.serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+                .bind(to: address).get()
         } catch {
             throw ListenFailure(endpoint, error)
         }

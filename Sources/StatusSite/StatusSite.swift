@@ -52,7 +52,6 @@ package final class StatusSite: Sendable {
     package func start() async throws -> SocketAddress? {
         let (routes, viewers) = (routes, viewers)
         let listener = try await ServerBootstrap(group: Self.group)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelOption(.allowRemoteHalfClosure, value: true)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {

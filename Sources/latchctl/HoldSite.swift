@@ -43,7 +43,6 @@ final class HoldSite: Sendable {
         self.names = names
         let group = Self.group
         _ = try await ServerBootstrap(group: group)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture { try self.admit(channel) }
             }

@@ -42,7 +42,6 @@ struct Joiner {
         let port: any Channel
         do {
             port = try await ServerBootstrap(group: loop)
-                .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .childChannelInitializer { $0.close() }
                 .listen(on: configuration.peerListen, group: loop)
         } catch {

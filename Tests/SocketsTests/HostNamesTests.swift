@@ -227,6 +227,19 @@ struct HostNamesTests {
         #expect(failure.description.contains(words))
     }
 
+    @Test("a server gets the port of an earlier one that has closed its connections")
+    func reusedPort() async throws {
+        let endpoint = Endpoint.loopback(port: FreePorts.takeOne())
+        for _ in 1...2 {
+            let listener = try await ServerBootstrap(group: loop)
+                .childChannelInitializer { $0.close() }.listen(on: endpoint, group: loop)
+            let client = try await ClientBootstrap(group: loop)
+                .connect(to: #require(listener.localAddress)).get()
+            try await client.closeFuture.get()
+            try await listener.close()
+        }
+    }
+
     @Test("a server listens on a name, and says what to do when it cannot be resolved")
     func listening() async throws {
         let known = try #require(Endpoint(host: "known", port: FreePorts.takeOne()))
