@@ -75,7 +75,7 @@ struct CertificateStoryTests {
             try await client.withLatch("payments/primary", ttl: .seconds(20)) { grant in
                 let term = try await client.status().currentTerm
                 let load = Load(client)
-                try await cluster.rotate(["cert", "rotate"], time: 1)
+                try await cluster.rotate(["cert", "rotate"])
 
                 // The client is connected since before, so it still shows its old certificate.
                 let early = try await cluster.latchctl(
@@ -88,8 +88,7 @@ struct CertificateStoryTests {
                     "\(early.text)")
                 // The nodes ask their clients to connect again.
                 try await cluster.withEvents {
-                    try await cluster.rotate(
-                        ["cert", "rotate", "--finish", "--force"], time: 2)
+                    try await cluster.rotate(["cert", "rotate", "--finish", "--force"])
                 }
                 let deadline = grant.deadline
                 try await until("a renewal with the new certificates") { grant.deadline > deadline }

@@ -1,6 +1,7 @@
 import AtomixAPI
 import ClusterHarness
 import Foundation
+import LatchAPI
 import LatchCertificates
 import LatchClient
 import LatchFiles
@@ -171,14 +172,20 @@ extension TestCluster {
         }
     }
 
-    /// Changes the certificates for the `time`th time, and waits until all nodes use the new ones.
-    func rotate(_ words: [String], time: Int) async throws {
+    /// Changes the certificates, and waits until all nodes use the new ones.
+    func rotate(_ words: [String]) async throws {
         // Only --finish asks the nodes. With --force it does not.
         let result = try await latchctl(words)
         #expect(result.code == 0, "\(result.text)")
-        try await until("new certificates on all nodes") {
-            let news = "new certificates are in use"
-            return ids.allSatisfy { log(of: $0).components(separatedBy: news).count > time }
+        // A node that looks between two writes takes only the new ca.crt, and logs that too.
+        let new = try Credentials(Credentials.Files(directory: "\(folder.path)/admin"))
+        for id in ids {
+            try await until("new certificates on node \(id)") {
+                let node = try? await status(of: id).node
+                return node?.authority == new.authority
+                    && node?.trustsOldAuthority == new.trustsOldAuthority
+            }
+            try await until("its log line") { log(of: id).contains("new certificates are in use") }
         }
         let fresh = try await latchctl(["get", "payments/primary"], as: "admin")
         #expect(fresh.code == 0, "\(fresh.text)")
