@@ -63,6 +63,8 @@ final class ScriptedNode: Sendable {
         as cluster: String = "test", on group: MultiThreadedEventLoopGroup = .singleton,
         showing credentials: LiveCredentials? = nil
     ) async throws {
+        // The child of an exit test has a copy of the last listener until its program begins.
+        try await until("the port is free") { !FreePorts.isServed(seen.port) }
         var settings = EdgeSettings(endpoint: .loopback(port: seen.port))
         settings.credentials = credentials
         settings.addressee = Addressee(

@@ -50,7 +50,7 @@ package enum FreePorts {
     }
 
     /// Returns whether the port may be in use: a connection to it is not refused.
-    private static func isServed(_ port: Int) -> Bool {
+    package static func isServed(_ port: Int) -> Bool {
         #if canImport(Glibc)
         let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
         #else
