@@ -174,18 +174,20 @@ extension TestCluster {
 
     /// Changes the certificates, and waits until all nodes use the new ones.
     func rotate(_ words: [String]) async throws {
+        func news(_ id: Int) -> Int { log(of: id).ranges(of: "new certificates are in use").count }
+        let before = ids.map(news)
         // Only --finish asks the nodes. With --force it does not.
         let result = try await latchctl(words)
         #expect(result.code == 0, "\(result.text)")
         // A node that looks between two writes takes only the new ca.crt, and logs that too.
         let new = try Credentials(Credentials.Files(directory: "\(folder.path)/admin"))
-        for id in ids {
+        for (id, old) in zip(ids, before) {
             try await until("new certificates on node \(id)") {
                 let node = try? await status(of: id).node
                 return node?.authority == new.authority
                     && node?.trustsOldAuthority == new.trustsOldAuthority
             }
-            try await until("its log line") { log(of: id).contains("new certificates are in use") }
+            try await until("its log line") { news(id) > old }
         }
         let fresh = try await latchctl(["get", "payments/primary"], as: "admin")
         #expect(fresh.code == 0, "\(fresh.text)")
