@@ -157,7 +157,9 @@ def test_races_leave_no_connection(stage):
     for name, balancer in balancers.items():
         left = balancer.sockets.copy()
         expect(f"{name} keeps {len(left & balancer.dead)} dead connections", not left & balancer.dead)
-        expect(f"{name} keeps {len(left)} connections, and at most one for each lane", len(left) <= 3)
+        # Each of the three lanes has one. With HTTP/1.1, a periodic Identify that meets a PollLease needs another.
+        most = 4 if name in POLLERS else 3
+        expect(f"{name} keeps {len(left)} connections, and at most {most}", len(left) <= most)
 
 
 @pytest.mark.full

@@ -19,7 +19,10 @@ pytestmark = pytest.mark.full
 SCRIPT = "Tests/Tools/Clients/scenarios.py"
 RUNNERS = ("threads", "asyncio", "go", "java", "swift")
 # By release and scenario: the runners that leave it out, each with the wrong result that it demands.
-EXCEPTIONS: dict[tuple[str, str], dict[str, str]] = {}
+EXCEPTIONS = {
+    (release, "races-leave-no-connection"): {"java": "one connection for an Identify and a PollLease that overlap"}
+    for release in ("8c1ef503", "fdc18cf7")
+}
 # Each library plays these alone. They count connections, and a library that waits for a slower one makes another.
 ALONE = {("8c1ef503", "slow-members")}
 
