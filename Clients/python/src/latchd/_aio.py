@@ -27,6 +27,8 @@ from ._steps import Step, Steps
 P = ParamSpec("P")
 T = TypeVar("T")
 
+# These end only the wait for a release, which goes on.
+_ENDS_OF_A_WAIT = asyncio.CancelledError, GeneratorExit
 _KEPT = (
     "the release of the latch %r, taken at %s, waits for a step: %s. Let the step end when grant.valid is false. If it"
     " belongs to a helper that needs no latch, start that before the block, or with context=contextvars.Context()"
@@ -108,6 +110,12 @@ class AsyncGrant(BaseGrant):
         elif job := self._releasing():
             await job.wait_async()
 
+    def _let_go(self) -> None:
+        """Releases the grant after its last step, without waiting."""
+        self._one.is_finished = bool(self._one.is_finished)
+        if not self._waits_for_steps():
+            self._abandon()
+
     def _waits_for_steps(self) -> bool:
         """Leaves the release to the last step, if any may still run."""
         one = self._one
@@ -151,20 +159,28 @@ class _Hold:
         if self._is_used:
             raise RuntimeError("each block needs its own call of latch(); for a lock that many share, call lock()")
         core, self._is_used = self._client._core, True
+        job = core.turn_job(self._wish, *self._turn) if self._turn else core.take_job(self._wish)
         try:
-            job = core.turn_job(self._wish, *self._turn) if self._turn else core.take_job(self._wish)
             grant = self.grant = AsyncGrant(core, await job.wait_async())
-        finally:
+            await grant._begin()
+            self._guard = Guard(grant._one)
+            return grant
+        except BaseException:
             self._is_used = self.grant is not None
-        await grant._begin()
-        self._guard = Guard(grant._one)
-        return grant
+            job.abort()
+            raise
 
     async def __aexit__(self, kind: type[BaseException] | None, raised: object = None, *_: object) -> None:
         assert self.grant
-        self.was_cancelled = self._guard.end(kind)
-        self.grant._one.note_exit(raised)
-        await self.grant._release(kind)
+        try:
+            self.was_cancelled = self._guard.end(kind)
+            self.grant._one.note_exit(raised)
+            await self.grant._release(kind)
+        except BaseException as interrupt:
+            # A signal handler may raise anywhere, and that must not leave the latch held.
+            if not isinstance(interrupt, _ENDS_OF_A_WAIT):
+                self.grant._let_go()
+            raise
         if self.was_cancelled:
             self.grant.check()
 
@@ -175,7 +191,7 @@ class AsyncLock(BaseLock[AsyncGrant]):
     async def acquire(self, blocking: bool = True, timeout: Seconds | None = None) -> bool:
         """As `Lock.acquire`. A loss cancels only a block, so ask `grant` between the steps of the work."""
         try:
-            self._entries.append(Entry(caller(), await self._take(self._wish(blocking, timeout)), None))
+            await self._enter(self._wish(blocking, timeout), None)
         except Busy:
             return False
         return True
@@ -185,10 +201,7 @@ class AsyncLock(BaseLock[AsyncGrant]):
         await self._exit(None, None)
 
     async def __aenter__(self) -> AsyncGrant:
-        frame = sys._getframe(1)
-        grant = await self._take(self._wish(True, None))
-        self._entries.append(Entry(caller(), grant, frame, Guard(grant._one)))
-        return grant
+        return await self._enter(self._wish(True, None), sys._getframe(1))
 
     async def __aexit__(self, kind: type[BaseException] | None, raised: object = None, *_: object) -> None:
         await self._exit(sys._getframe(1), kind, raised)
@@ -206,26 +219,39 @@ class AsyncLock(BaseLock[AsyncGrant]):
 
         return run
 
-    async def _take(self, wish: Wish) -> AsyncGrant:
-        if not (grant := self._held_again()):
-            core = self._client._core
-            grant = AsyncGrant(core, await core.take_job(wish).wait_async())
-            await grant._begin()
-        return grant
+    async def _enter(self, wish: Wish, frame: FrameType | None) -> AsyncGrant:
+        job = None
+        try:
+            if not (grant := self._held_again()):
+                core = self._client._core
+                job = core.take_job(wish)
+                grant = AsyncGrant(core, await job.wait_async())
+                await grant._begin()
+            self._entries.append(Entry(caller(), grant, frame, frame and Guard(grant._one)))
+            return grant
+        except BaseException:
+            if job:
+                job.abort()
+            raise
 
     async def _exit(self, frame: FrameType | None, kind: type[BaseException] | None, raised: object = None) -> None:
-        entry = self._find(frame)
-        error, is_own = entry and entry.loss(), entry and entry.guard and entry.guard.end(kind)
-        grants = self._leave(entry)
-        if frame and entry and entry.grant in grants:
-            entry.grant._one.note_exit(raised)
-        # A cancellation may come during the wait, so the others go first.
-        for grant in grants[1:]:
-            grant._one.is_finished = bool(grant._one.is_finished)
-            if not grant._waits_for_steps():
-                grant._abandon()
-        for grant in grants[:1]:
-            await grant._release(kind)
+        entry = None
+        try:
+            entry = self._find(frame)
+            error, is_own = entry and entry.loss(), entry and entry.guard and entry.guard.end(kind)
+            grants = self._leave(entry)
+            if frame and entry and entry.grant in grants:
+                entry.grant._one.note_exit(raised)
+            # A cancellation may come during the wait, so the others go first.
+            for grant in grants[1:]:
+                grant._let_go()
+            for grant in grants[:1]:
+                await grant._release(kind)
+        except BaseException as interrupt:
+            if not isinstance(interrupt, _ENDS_OF_A_WAIT) and (entry := entry or self._find(frame)):
+                for grant in self._leave(entry):
+                    grant._let_go()
+            raise
         if error and (is_own or kind is None):
             raise error
 

@@ -68,6 +68,7 @@ _grants: weakref.WeakValueDictionary[tuple[str, str, int], Participant] = weakre
 def give_back(one: Participant | None) -> None:
     """Releases a grant that came for a caller who had given up."""
     if one:
+        one.is_finished = False
         one.driver.release(one)
 
 

@@ -53,9 +53,9 @@ class Guard:
     def _look(self) -> None:
         if self._timer:
             self._timer.cancel()
-        if not self._is_on or not (task := self._task()) or task.done():
-            return
         one = self._one
+        if not self._is_on or one.is_finished is not None or not (task := self._task()) or task.done():
+            return
         stage = _IS_LOST if one.fault() else _STEPS_DOWN if one.must_step_down else _HOLDS
         if stage != _HOLDS and task is asyncio.current_task():
             self._loop.call_soon(self._look)

@@ -71,8 +71,8 @@ class Steps:
         _blocks.set((*_open_blocks(), self))
         with contextlib.suppress(AttributeError, TypeError):
             if loop not in _wrapped:
-                _wrapped.add(loop)
                 _wrap(loop)
+                _wrapped.add(loop)
 
     @property
     def names(self) -> list[str]:

@@ -14,6 +14,7 @@ import time
 from unittest import mock
 
 import latchd
+import pytest
 from harness import IS_LONG, PATIENCE, until
 
 from .patient import RENEWED
@@ -323,6 +324,50 @@ class Locks(Case):
 
 
 class Tasks(Case):
+    @pytest.mark.filterwarnings("ignore:.*BaseGrant.__del__")
+    def test_an_interrupt_at_any_line_of_an_entry_or_exit_leaves_nothing_held(self):
+        def trace(frame, event, _):
+            is_inner = frame.f_code.co_name not in ("__aenter__", "__aexit__", "_enter", "_exit", "__del__")
+            is_own = frame.f_globals["__name__"].startswith("latchd.") and asyncio.current_task()
+            if event == "line" and is_inner and is_own:
+                lines.append(frame.f_lineno)
+                if len(lines) == step:
+                    raise KeyboardInterrupt
+            return trace
+
+        async def interrupted(client, make, place):
+            may_end, work, block = threading.Event(), None, make(self.name, participant="a")
+            with contextlib.suppress(KeyboardInterrupt, OSError):
+                sys.settrace(trace if place == "entry" else None)
+                async with block:
+                    if place == "step":
+                        work = asyncio.get_running_loop().run_in_executor(None, may_end.wait)
+                    sys.settrace(None if place == "entry" else trace)
+                    raise OSError
+            sys.settrace(None)
+            if work:
+                try:
+                    # A release would be under way after the first answer.
+                    await client.get(self.name)
+                    self.assertEqual(self.queue(), ("a",))
+                finally:
+                    may_end.set()
+                await work
+            await asyncio.to_thread(self.queue_is)
+
+        async def work(client):
+            nonlocal lines, step
+            for make, place in itertools.product((client.latch, client.lock), ("entry", "exit", "step")):
+                for step in itertools.count(1):
+                    lines = []
+                    await asyncio.create_task(interrupted(client, make, place))
+                    if len(lines) < step:
+                        break
+                self.assertGreater(step, 10)
+
+        lines, step = [], 0
+        self.play(work)
+
     def test_tasks_share_one_reentrant_lock(self):
         async def work(client):
             lock, inside = client.lock(self.name, reentrant=True), []
