@@ -77,6 +77,8 @@ class Program:
             await asyncio.gather(asyncio.to_thread(self.step, grant, lambda: loop.call_soon_threadsafe(has_begun.set)), beside())
 
     async def run_async(self):
+        # A handler that raises within the code of asyncio can make its shutdown hang.
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, sys.exit, 0)
         if self.form == "lock":
             async with self.client as client, client.lock(self.latch, **self.options) as grant:
                 await self.block_async(grant)
