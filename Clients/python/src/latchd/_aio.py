@@ -220,24 +220,26 @@ class AsyncLock(BaseLock[AsyncGrant]):
         return run
 
     async def _enter(self, wish: Wish, frame: FrameType | None) -> AsyncGrant:
-        job = None
+        job = entry = None
         try:
             if not (grant := self._held_again()):
                 core = self._client._core
                 job = core.take_job(wish)
                 grant = AsyncGrant(core, await job.wait_async())
                 await grant._begin()
-            self._entries.append(Entry(caller(), grant, frame, frame and Guard(grant._one)))
+            self._entries.append(entry := Entry(caller(), grant, frame, frame and Guard(grant._one)))
             return grant
         except BaseException:
+            if entry:
+                self._drop(entry)
             if job:
                 job.abort()
             raise
 
     async def _exit(self, frame: FrameType | None, kind: type[BaseException] | None, raised: object = None) -> None:
-        entry = None
+        entry, is_found = None, False
         try:
-            entry = self._find(frame)
+            entry, is_found = self._find(frame), True
             error, is_own = entry and entry.loss(), entry and entry.guard and entry.guard.end(kind)
             grants = self._leave(entry)
             if frame and entry and entry.grant in grants:
@@ -248,7 +250,7 @@ class AsyncLock(BaseLock[AsyncGrant]):
             for grant in grants[:1]:
                 await grant._release(kind)
         except BaseException as interrupt:
-            if not isinstance(interrupt, _ENDS_OF_A_WAIT) and (entry := entry or self._find(frame)):
+            if not isinstance(interrupt, _ENDS_OF_A_WAIT) and (entry := entry if is_found else self._find(frame)):
                 for grant in self._leave(entry):
                     grant._let_go()
             raise

@@ -40,13 +40,15 @@ class Guard:
         self._look()
 
     def end(self, kind: type[BaseException] | None) -> bool:
-        """Returns whether the block ends with this guard's cancellations alone."""
+        """Returns whether the block ends with this guard's cancellations alone. It may be called again."""
         self._is_on = False
         self._look()
-        self._one.alarms.remove(self._alarm)
-        if not self._own or not (task := self._task()):
+        if self._alarm in self._one.alarms:
+            self._one.alarms.remove(self._alarm)
+        own, self._own = self._own, 0
+        if not own or not (task := self._task()):
             return False
-        for _ in range(self._own):
+        for _ in range(own):
             task.uncancel()
         return task.cancelling() <= self._others and kind is asyncio.CancelledError
 

@@ -118,6 +118,12 @@ class BaseLock(Generic[G]):
             raise RuntimeError(f"this thread or task has not acquired the lock {self._name!r}")
         return loose[0] if len(loose) == 1 else None
 
+    def _drop(self, entry: Entry[G]) -> None:
+        with contextlib.suppress(ValueError):
+            self._entries.remove(entry)
+        if entry.guard:
+            entry.guard.end(None)
+
     def _leave(self, entry: Entry[G] | None) -> list[G]:
         """Returns the grants to release. Exits without an entry count when all that they may mean have left."""
         left = [entry] if entry else []
@@ -129,8 +135,5 @@ class BaseLock(Generic[G]):
                 left += loose
                 del self._unmatched[: len(loose)]
         for one in left:
-            with contextlib.suppress(ValueError):
-                self._entries.remove(one)
-            if one.guard and one is not entry:
-                one.guard.end(None)
+            self._drop(one)
         return [one.grant for one in left if all(other.grant is not one.grant for other in self._entries.copy())]

@@ -182,20 +182,22 @@ class Lock(BaseLock[Grant]):
 
     def _enter(self, wish: Wish, frame: FrameType | None) -> Grant:
         core = self._client._core
-        job = core.take_job(wish)
+        job, entry = core.take_job(wish), None
         try:
             grant = self._held_again() or Grant(core, job.wait()).__enter__()
-            self._entries.append(Entry(caller(), grant, frame))
-            grant._one.is_block = any(entry.frame for entry in self._entries.copy() if entry.grant is grant)
+            self._entries.append(entry := Entry(caller(), grant, frame))
+            grant._one.is_block = any(one.frame for one in self._entries.copy() if one.grant is grant)
             return grant
         except BaseException:
+            if entry:
+                self._drop(entry)
             job.abort()
             raise
 
     def _exit(self, frame: FrameType | None, kind: type[BaseException] | None, raised: object = None) -> None:
-        entry = None
+        entry, is_found = None, False
         try:
-            entry = self._find(frame)
+            entry, is_found = self._find(frame), True
             error = entry and entry.loss()
             for grant in self._leave(entry):
                 if frame and entry and grant is entry.grant:
@@ -203,7 +205,7 @@ class Lock(BaseLock[Grant]):
                 grant.release()
         except BaseException:
             # A signal handler may raise anywhere, and that must not leave the latch held.
-            if entry := entry or self._find(frame):
+            if entry := entry if is_found else self._find(frame):
                 for grant in self._leave(entry):
                     grant._abandon()
             raise

@@ -294,6 +294,28 @@ class Locks(Case):
                 break
         self.assertGreater(step, 10)
 
+    def test_an_interrupted_inner_entry_leaves_nothing_held(self):
+        class Interrupting(list):
+            def append(self, entry):
+                super().append(entry)
+                if len(self) == 2:
+                    raise KeyboardInterrupt
+
+        async def work(client):
+            lock = client.lock(self.name, reentrant=True)
+            lock._entries = Interrupting()
+            async with lock:
+                with self.assertRaises(KeyboardInterrupt):
+                    await lock.acquire()
+            self.assertEqual(self.queue(), ())
+
+        lock = self.client.lock(self.name, reentrant=True)
+        lock._entries = Interrupting()
+        with lock:
+            self.assertRaises(KeyboardInterrupt, lock.acquire)
+        self.assertEqual(self.queue(), ())
+        self.play(work)
+
     def test_a_task_works_for_the_block_around_its_loop(self):
         async def inner():
             with lock as grant:
