@@ -102,7 +102,7 @@ class BaseLock(Generic[G]):
             error = entry.grant._one.fault()
             if error and error.reason in ("released", "forked"):
                 if not entry.frame:
-                    self._entries.remove(entry)
+                    self._drop(entry)
             elif self._is_reentrant:
                 entry.grant.check()
                 return entry.grant
