@@ -165,30 +165,34 @@ def test_races_leave_no_connection(stage):
 @pytest.mark.full
 def test_two_silent_of_five(stage):
     """Healthy members get no extra renewal. Then the first two that a library asks fall silent."""
-    def deadlines():
+    def deadline(alone):
         asked = time.monotonic()
-        return {latch: asked + int(words[0]) / 1000 for latch, words in team.check("a", "valid").items()}
+        (words,) = alone.check("a", "valid").values()
+        return asked + int(words[0]) / 1000
 
-    nodes, balancers = scripted_members(stage, 5)
-    team, began = team_behind(stage, balancers, None), time.monotonic()
-    team.take("a", ttl=TTL)
-    team.held("a")
-    for _ in range(2):
-        team.renewed("a", TTL)
-    for name, node in nodes.items():
+    def pass_two(name, alone):
+        node, balancer, began = nodes[name], balancers[name], time.monotonic()
+        alone.take("a", ttl=TTL)
+        alone.held("a")
+        for _ in range(2):
+            alone.renewed("a", TTL)
         beats = len(node.seen["beat"])
         expect(f"{name} has sent {beats} renewals, three in a TTL", beats <= (time.monotonic() - began) / TTL * 3)
-    before = deadlines()
-    for balancer in balancers.values():
+        before = deadline(alone)
         balancer.doomed_addresses, balancer.dials = 2, 0
-    team.renewed("a", TTL)
-    for latch, deadline in deadlines().items():
-        expect(f"{latch}: the third node was asked before jeopardy", deadline - before[latch] < TTL * 3 / 5)
-    team.release("a")
-    for name, node in nodes.items():
-        until(f"the release of {name}", PATIENCE, lambda node=node: node.seen["release"])
-        expect(f"{name} has met two silent nodes", len(balancers[name].dead_addresses) == 2)
-    expect_dials(stage, balancers, 4)
+        alone.renewed("a", TTL)
+        moved = deadline(alone) - before
+        expect(f"{name} asks the third node before jeopardy: {moved:.2f} s", moved < TTL * 3 / 5)
+        alone.release("a")
+        until(f"the release of {name}", PATIENCE, lambda: node.seen["release"])
+        expect(f"{name} has met two silent nodes", len(balancer.dead_addresses) == 2)
+        expect_dials(stage, {name: balancer}, 4)
+
+    nodes, balancers = scripted_members(stage, 5)
+    team = team_behind(stage, balancers, None)
+    # A library that waits for a slower one would renew again meanwhile.
+    with ThreadPoolExecutor(len(nodes)) as pool:
+        list(pool.map(pass_two, nodes, map(team.only, nodes)))
 
 
 @pytest.mark.full

@@ -23,8 +23,8 @@ EXCEPTIONS = {
     (release, "races-leave-no-connection"): {"java": "one connection for an Identify and a PollLease that overlap"}
     for release in ("8c1ef503", "fdc18cf7")
 }
-# Each library plays these alone. They count connections, and a library that waits for a slower one makes another.
-ALONE = {("8c1ef503", "slow-members")}
+# Each library plays these alone. They count connections or renewals, and one that waits for a slower one makes more.
+ALONE = {("8c1ef503", "slow-members"), ("8c1ef503", "two-silent-of-five"), ("fdc18cf7", "two-silent-of-five")}
 
 
 def build_worker(runner: str, tree: Path, python: str, products: Path) -> str:
