@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from .servers import ROOT
 from .waiting import PATIENCE, Failure, expect, until
@@ -97,6 +98,12 @@ class Team:
         team.runners = {latch: runner for latch, runner in self.runners.items() if runner.name in names}
         return team
 
+    def each_alone(self, play):
+        """Calls `play(name, team)` for all libraries at once, each with a team of its own. None waits for another."""
+        names = [runner.name for runner in self.runners.values()]
+        with ThreadPoolExecutor(len(names)) as pool:
+            list(pool.map(play, names, map(self.only, names)))
+
     def __iter__(self):
         return iter(self.runners)
 
@@ -149,6 +156,10 @@ class Team:
     def check(self, tag, answer):
         self.send(f"check {tag}")
         return self.expect(tag, answer, is_answer=True)
+
+    def deadlines(self, tag):
+        asked = time.monotonic()
+        return {latch: asked + int(words[0]) / 1000 for latch, words in self.check(tag, "valid").items()}
 
     def release(self, tag):
         self.send(f"cancel {tag}")

@@ -6,7 +6,6 @@ import math
 import socket
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
@@ -165,11 +164,6 @@ def test_races_leave_no_connection(stage):
 @pytest.mark.full
 def test_two_silent_of_five(stage):
     """Healthy members get no extra renewal. Then the first two that a library asks fall silent."""
-    def deadline(alone):
-        asked = time.monotonic()
-        (words,) = alone.check("a", "valid").values()
-        return asked + int(words[0]) / 1000
-
     def pass_two(name, alone):
         node, balancer, began = nodes[name], balancers[name], time.monotonic()
         alone.take("a", ttl=TTL)
@@ -178,10 +172,11 @@ def test_two_silent_of_five(stage):
             alone.renewed("a", TTL)
         beats = len(node.seen["beat"])
         expect(f"{name} has sent {beats} renewals, three in a TTL", beats <= (time.monotonic() - began) / TTL * 3)
-        before = deadline(alone)
+        (before,) = alone.deadlines("a").values()
         balancer.doomed_addresses, balancer.dials = 2, 0
         alone.renewed("a", TTL)
-        moved = deadline(alone) - before
+        (after,) = alone.deadlines("a").values()
+        moved = after - before
         expect(f"{name} asks the third node before jeopardy: {moved:.2f} s", moved < TTL * 3 / 5)
         alone.release("a")
         until(f"the release of {name}", PATIENCE, lambda: node.seen["release"])
@@ -191,8 +186,7 @@ def test_two_silent_of_five(stage):
     nodes, balancers = scripted_members(stage, 5)
     team = team_behind(stage, balancers, None)
     # A library that waits for a slower one would renew again meanwhile.
-    with ThreadPoolExecutor(len(nodes)) as pool:
-        list(pool.map(pass_two, nodes, map(team.only, nodes)))
+    team.each_alone(pass_two)
 
 
 @pytest.mark.full
@@ -220,8 +214,7 @@ def test_slow_members(stage):
     for balancer in balancers.values():
         balancer.dials = 0
     # No library waits for another. It looks at its endpoints 5 s after the first move, and that needs connections.
-    with ThreadPoolExecutor(len(nodes)) as pool:
-        list(pool.map(overtake, nodes, map(team.only, nodes)))
+    team.each_alone(overtake)
 
 
 def queue_waiters(node, team, ttl, then):
@@ -318,8 +311,7 @@ def test_late_answer(stage, has_leases):
         return False
 
     def is_renewed():
-        asked = time.monotonic()
-        return all(asked + int(words[0]) / 1000 > first[latch] for latch, words in team.check("a", "valid").items())
+        return all(deadline > first[latch] for latch, deadline in team.deadlines("a").items())
 
     node, lock, repetitions = stage.scripted_node(), threading.Lock(), collections.defaultdict(threading.Event)
     node.has_leases, node.on_beat = has_leases, answer
